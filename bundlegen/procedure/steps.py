@@ -23,9 +23,9 @@ from bundlegen.record.bundle_commands import (
 from bundlegen.record.procedure import Action, Step, StepKind, StepPlace
 from bundlegen.record.visit import WRITE_BACK_VERBS
 
-PREFLIGHT_PASSED_LINE: Final = "This host is ready for this bundle. Nothing was changed."
+PREFLIGHT_PASSED_LINE: Final = "No check forbids this bundle. Nothing was changed."
 INSTALLED_LINE: Final = f"Installed. {WILDCARD}"
-ROLLED_BACK_LINE: Final = "Done: this host is as it was before."
+ROLLED_BACK_LINE: Final = "Done: the changes were undone on this host."
 
 _Host = TypeVar("_Host", bound=OutlineHost)
 

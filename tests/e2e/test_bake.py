@@ -54,7 +54,7 @@ def foreign(make_cluster: Callable[..., BuiltCluster]) -> BuiltCluster:
 def test_first_boot_installs_the_member(golden: BuiltCluster, host: Host) -> None:
     bake_host(host, golden.change_dir / "base.run")
     checked = host.exec(["bash", f"{GOLDEN}/bundle/install.sh", "hygiene", "--ignore", "machine-id"])
-    assert "This image may be shared" in checked.stdout
+    assert "No check forbids sharing this image" in checked.stdout
     put_firstboot_bundles(host, golden.bundle(0))
     power_cycle(host)
     assert_is_member(host)

@@ -69,7 +69,7 @@ def test_removal_of_the_leader_resumes_after_a_kill_and_cleans_the_host(running:
         leaving.exec(["bash", "-c", script], check=False, timeout=120)
         assert member_names(running) == ["infra0", "infra2"]
         result = run_bundle(leaving, change.bundle("infra1"))
-        assert "Done: this host is as it was before." in result.stdout
+        assert "Done: the changes were undone on this host." in result.stdout
         for name in ("infra0", "infra2"):
             run_bundle(running.hosts[name], change.bundle(name))
     print(f"the leader leaves: {writer.report}")

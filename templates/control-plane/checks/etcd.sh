@@ -10,7 +10,7 @@ check_api_server() {
     return 0
   elif ! uses_other_etcd; then
     if has_api_server_manifest; then
-      record_verdict api-server ok "the API server on this host uses this etcd cluster"
+      record_verdict api-server ok "the API server on this host is configured for this etcd cluster"
     elif [[ ! -f ${HOST_STATE_DIR}/bundle/bundle.conf ]] && ! has_api_server_ended \
       && ! has_member_url "$(get_api_server_etcd_endpoints)"; then
       hint="If it is a static Pod, see the static-pods check."
@@ -107,7 +107,7 @@ check_proxy() {
   fi
   find_cut_off_members "${config}"
   if ((${#CUT_OFF_MEMBERS[@]} == 0)); then
-    pass_check_by_default proxy "no proxy keeps the API server from a member"
+    pass_check_by_default proxy "found no proxy variable that keeps the API server from a member"
   elif is_switch_needed || is_api_server_about_to_be_cut_off; then
     fail_check "$(describe_cut_off_members)" "$(print_proxy_hint)"
   else

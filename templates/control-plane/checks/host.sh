@@ -33,7 +33,7 @@ check_member() {
     record_verdict member failed "this host has files that belong to an etcd member:${member_files}" \
       "A control plane needs a separate machine. To reuse this machine, first uninstall the member with its own bundle."
   fi
-  pass_check_by_default member "this host is not an etcd member"
+  pass_check_by_default member "found no sign that this host is a member of this cluster"
 }
 
 # Warns if this control plane runs an etcd of its own, such as the one from before a move. Its data is outdated, and a
@@ -119,7 +119,7 @@ check_system() {
   elif ((kubelet_minor == 0 || kubeadm_minor == 0)); then
     record_not_checked system "the version of kubelet or kubeadm is unknown" "Install kubelet and kubeadm."
   else
-    record_verdict system ok "kubeadm accepts this host's kernel and cgroup version"
+    record_verdict system ok "kubeadm is not known to reject this host's kernel or cgroup version"
   fi
 }
 

@@ -13,7 +13,7 @@ check_link() {
     fail_check "link cannot edit the etcd flags in ${manifest} safely" "$(print_manifest_edit_hint "${manifest}")"
   else
     report_stored_config_problems
-    pass_check_by_default link "link can edit the API server's manifest and the kubeadm-config ConfigMap"
+    pass_check_by_default link "found no obstacle to editing the manifest and the kubeadm-config ConfigMap"
   fi
 }
 
@@ -71,7 +71,7 @@ report_lost_settings() {
     fail_check "apply-config will refuse to drop or change these settings, which are not from the specification" \
       "${names}"$'\n'"$(print_loss_hint "${wanted}")"$'\n'"To drop them, add --accept-loss to that step."
   fi
-  pass_check_by_default settings "apply-config would lose no setting of this control plane"
+  pass_check_by_default settings "found no setting of this control plane that apply-config would lose"
 }
 
 # Prints the names of the settings that would be lost, indented. Call collect_settings first.

@@ -129,7 +129,7 @@ check_selinux() {
     return 0
   fi
   if ! may_runtime_confine_pod; then
-    pass_check_by_default selinux "SELinux is enforcing, but the container runtime does not confine the etcd Pod"
+    pass_check_by_default selinux "SELinux is enforcing, but the runtime is not configured to confine the etcd Pod"
     return 0
   fi
   for dir in "${CONF[DATA_DIR]}" "${CONF[PKI_DIR]}"; do

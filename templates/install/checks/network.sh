@@ -199,7 +199,7 @@ check_peers() {
   elif ((${#OTHER_MEMBERS[@]} == 0)); then
     record_not_applicable peers "the cluster has no other members"
   else
-    pass_check_by_default peers "the hosts of all other members are reachable"
+    pass_check_by_default peers "the addresses of all other members accept or refuse connections"
   fi
 }
 

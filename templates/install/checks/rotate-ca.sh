@@ -59,7 +59,7 @@ check_chains() {
     fi
     fail_check "not all members use certificates from the new CA yet:${unready_members%;}" "${hint}"
   fi
-  pass_check_by_default chains "all members present certificates from the new CA on both ports"
+  pass_check_by_default chains "all other responding members present certificates from the new CA on both ports"
 }
 
 # Checks that receipts, or the option --control-planes-ready, confirm that the control planes have new certificates.

@@ -47,7 +47,7 @@ check_v2_requests() {
     fail_check "the WAL has v2 requests from etcd 3.${writer_minor}, so etcd 3.${target_minor} would not start" \
       "${hint}"
   fi
-  pass_check_by_default v2-requests "the WAL has no v2 requests that prevent etcd 3.${target_minor} from starting"
+  pass_check_by_default v2-requests "found no v2 requests in the WAL that etcd 3.${target_minor} would reject"
 }
 
 # Prints the Raft index of the last v2 request in the local WAL that matches a pattern.

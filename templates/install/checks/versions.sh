@@ -97,7 +97,7 @@ check_versions() {
   if [[ -z ${target_version} ]]; then
     record_not_checked versions "the tag ${tag} contains no etcd version" "Use an etcd.imageTag that contains it."
   fi
-  pass_check_by_default versions "cluster version ${ETCD_CLUSTER_VERSION} can be upgraded to etcd ${tag}"
+  pass_check_by_default versions "etcd supports an upgrade from cluster version ${ETCD_CLUSTER_VERSION} to ${tag}"
 }
 
 # Checks that etcd has no active alarm and that no downgrade is in progress.

@@ -5,7 +5,7 @@
 readonly HYGIENE_CHECKS=(private-keys ssh-host-keys certificates etcd-data machine-id receipts unlock-codes bundles
   identity authorized-keys identities network cloud-init signature)
 
-# Runs every hygiene check, prints the results, and exits: with 0 if the image may be shared, else with EXIT_PREFLIGHT.
+# Runs every hygiene check, prints the results, and exits: with 0 if no check has failed, else with EXIT_PREFLIGHT.
 do_hygiene() {
   local check exit_code=0
   clear_verdicts
@@ -24,7 +24,7 @@ do_hygiene() {
     if ((FAILED_CHECK_COUNT > 0)); then
       log_info "This image must not be shared until the failed checks pass."
     else
-      log_info "This image may be shared: no host-specific data was found."
+      log_info "No check forbids sharing this image."
     fi
   fi
   exit "${exit_code}"
@@ -168,7 +168,7 @@ hygiene_signature() {
       "signatures are not required: at first boot, any bundle found for this machine runs as root" \
       "To require them, set trust in the specification, and bake again."
   elif has_any_path "${ALLOWED_SIGNERS}" && has_any_path "${APPLY_COMMAND_PATH}"; then
-    record_verdict signature ok "the first-boot service runs only bundles signed by a key in ${ALLOWED_SIGNERS}"
+    record_verdict signature ok "the first boot is set up to require a signature by a key in ${ALLOWED_SIGNERS}"
   else
     record_not_checked signature "the image lacks this bundle's files that verify signatures" "Bake this bundle first."
   fi

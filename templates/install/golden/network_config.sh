@@ -48,7 +48,7 @@ hygiene_network() {
 report_missing_network_config() {
   local hint="Configure DHCP for any interface, or keep that configuration out of your cleanup."
   if has_automatic_network_manager || has_any_path '/etc/systemd/system/*.wants/dhcpcd.service'; then
-    record_verdict network ok "no interface is configured, so a clone uses DHCP"
+    record_verdict network ok "no interface is configured, and the network service defaults to DHCP"
   elif has_any_program cloud-init vmtoolsd; then
     record_verdict network warning \
       "no interface is configured, so a clone needs cloud-init data or guest customization for an address" "${hint}"

@@ -49,7 +49,7 @@ Run this as the last build step: $(print_as_root "rm ${ROOT%/.}/etc/ssh/ssh_host
     record_verdict ssh-host-keys failed "${problem}, because its HostKey settings name only keys that are missing" \
       "In /etc/ssh/sshd_config, name a key that a clone generates, such as /etc/ssh/ssh_host_ecdsa_key."
   else
-    record_verdict ssh-host-keys ok "the image has none, and each clone generates its own"
+    record_verdict ssh-host-keys ok "the image has none, and is set up to generate them at boot"
   fi
 }
 

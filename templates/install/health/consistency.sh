@@ -39,7 +39,7 @@ report_revision_regression() {
   if [[ -n ${regression} ]]; then
     record_divergence past "this member is at ${regression}, as with an older copy of its data"
   fi
-  pass_check_by_default past "the revision has not decreased since the last check (it is ${STATUS_REVISION})"
+  pass_check_by_default past "the revision is not below the recorded one (it is ${STATUS_REVISION})"
 }
 
 # Exits with EXIT_UNHEALTHY if this member is serving from an older copy of its data, which etcd itself does not notice.

@@ -125,7 +125,7 @@ remove_this_member() {
     # The receipt prevents older bundles from reinstalling the member.
     write_receipt 0 removed
     remove_empty_state
-    log_info "Done: this host is as it was before."
+    log_info "Done: the changes were undone on this host."
   fi
 }
 

@@ -31,7 +31,7 @@ check_image_store() {
     hint+=$'\n'"For a new cluster, you can instead set containerd.root or \`containerd.snapshotter: native\`."
     fail_check "${reason}" "${hint}"
   fi
-  pass_check_by_default image-store "the ${CONF[CONTAINERD_SNAPSHOTTER]} snapshotter works in ${root}"
+  pass_check_by_default image-store "${root} has passed a trial for the ${CONF[CONTAINERD_SNAPSHOTTER]} snapshotter"
 }
 
 # Finds out whether containerd can start the containers of a Pod, by trying. Images that it lacks are left out.

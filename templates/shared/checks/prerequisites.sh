@@ -25,7 +25,7 @@ check_kubelet_files() {
     fail_check "the kubelet configuration refers to missing files:${missing%;}" \
       "Create them (the resolvConf file may be empty), or set other paths in ${KUBELET_SETTINGS_PLACE}."
   fi
-  pass_check_by_default kubelet-files "all files that the kubelet configuration refers to are available"
+  pass_check_by_default kubelet-files "the kubelet configuration names no missing resolv.conf or TLS file"
 }
 
 # Checks that swap is disabled, unless kubelet is configured to tolerate it.

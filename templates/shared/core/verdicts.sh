@@ -321,7 +321,7 @@ report_preflight() {
     if ((FAILED_CHECK_COUNT > 0)); then
       log_info "This host is not ready for this bundle. Nothing was changed."
     else
-      log_info "This host is ready for this bundle. Nothing was changed."
+      log_info "No check forbids this bundle. Nothing was changed."
     fi
   fi
   exit "${exit_status}"

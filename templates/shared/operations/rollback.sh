@@ -104,7 +104,7 @@ run_rollback() {
     log_info "The CA key stays deleted. Only the store on the workstation has it."
   fi
   if ((exit_code == 0)); then
-    log_info "Done: this host is as it was before."
+    log_info "Done: the changes were undone on this host."
   fi
   report_kept_host_keys
 }
