@@ -6,6 +6,8 @@ may be lost.
 
 from __future__ import annotations
 
+from typing import Final
+
 from bundlegen.bundle.entry import sha256
 from bundlegen.pki import catalog
 from bundlegen.pki.catalog import CaSelection, RequiredCertificates
@@ -15,6 +17,30 @@ from bundlegen.record.previous import ChangeIdentity, PreviousChange, PreviousHo
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.store import IssuedCertificates, Store
+
+_MAY_SKIP_KUBELET_CONFIG: Final = ("renew", "rotate-ca", "add", "replace", "remove")
+"""The operations in which a member's task can be a renewal, which installs no file that restarts a service."""
+
+
+def find_installed_checksums(plan: Plan, host: str) -> dict[str, str]:
+    """Return the recorded checksums of the files that ``host`` has before ``plan``, or none if they are unknown.
+
+    Another version of bundlegen may have rendered another kubelet configuration from the same specification. The host
+    keeps that through a renewal or a regeneration, so the next change that installs the file restarts kubelet.
+    """
+    history, cluster = plan.prior_history, plan.previous_cluster
+    changes = history.list_changes_for(host)
+    if not changes:
+        return {}
+    checksums = dict(changes[-1].hosts[host].files)
+    if cluster is None or plan.operation.name in _MAY_SKIP_KUBELET_CONFIG:
+        return checksums
+    source = next((change for change in changes[::-1] if change.operation not in _MAY_SKIP_KUBELET_CONFIG), changes[0])
+    first_build = next(build for build in history.builds if build.id == source.id)
+    path = cluster.kubelet.config_file
+    if path in checksums:
+        checksums[path] = first_build.hosts[host].files.get(path, checksums[path])
+    return checksums
 
 
 def describe_previous_change(plan: Plan, store: Store, store_token: str) -> PreviousChange | None:
@@ -37,7 +63,7 @@ def describe_previous_change(plan: Plan, store: Store, store_token: str) -> Prev
             host = PreviousHost(
                 name=name,
                 bundlegen=latest.bundlegen if latest else "",
-                files=latest.hosts[name].files if latest else {},
+                files=find_installed_checksums(plan, name),
                 certificates={kind: pair.certificate_pem.decode() for kind, pair in pairs.items() if pair},
                 **(members[name].model_dump(include={"initial_cluster", "state"}) if name in members else {}),
             )

@@ -11,6 +11,7 @@ from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.change.bundles import BundleExtras, render_base_bundle, render_bundles, render_previous_bundles
 from bundlegen.change.certificates import preview_certificates
+from bundlegen.change.history_comparison import find_installed_checksums
 from bundlegen.change.messages import list_notes, list_warnings
 from bundlegen.change.model import BuildPlan
 from bundlegen.diff.bundles import list_replaced_files, list_restart_effects
@@ -110,8 +111,7 @@ def _list_restarts(plan: Plan, previous: BundlePlan | None, bundle: BundlePlan) 
 
 def _get_installed_checksums(plan: Plan, previous: BundlePlan) -> dict[str, str]:
     """Return the checksums of the files of ``previous`` as its host got them, possibly from another version."""
-    change = plan.prior_history.latest_change_for(previous.host)
-    recorded = change.hosts[previous.host].files if change is not None and previous.host in change.hosts else {}
+    recorded = find_installed_checksums(plan, previous.host)
     # A preview renders these files without the cluster token, so they would never match the history.
     with_token = (layout.KUBEADM_CONFIG, layout.STATIC_POD_MANIFEST)
     return {

@@ -166,3 +166,23 @@ def test_option_or_image_that_a_kept_directory_lacks_fails_until_it_is_replaced(
 
     assert run_json(site, f"build {original} {signer} --replace")["outcome"] == "replace"
     assert b"ops" in read_bundle(site / CREATE / "base.run").content(layout.SPEC_FILE)
+
+
+@pytest.mark.parametrize("step", ["renew", pytest.param("build", marks=pytest.mark.long("the renewal runs daily"))])
+def test_first_configure_announces_the_restart_for_a_kubelet_configuration_of_another_version(tmp_path, step):
+    """Version 0.11 left ``cgroupDriver`` out for Kubernetes 1.38. Neither step replaces the file on a host."""
+    release = OldRelease(tmp_path / "old")
+    with (tmp_path / "old/templates/kubelet/kubelet.conf.j2").open("a") as template:
+        template.write("# The release has rendered this file differently.\n")
+    (site := tmp_path / "site").mkdir()
+    write_spec(site, make_spec_data(1))
+    release.run(["build", "cluster.yaml"], site)
+    shutil.rmtree(site / "out")
+    run(site, f"{step} cluster.yaml")
+
+    for keep, restarts in ((3, ["kubelet"]), (4, [])):
+        write_spec(site, make_spec_data(1, backup={"keep": keep}))
+        assert ("restarts kubelet" in run(site, "plan cluster.yaml").stdout) == bool(restarts)
+        change = run_json(site, "build cluster.yaml")
+        assert [host["restarts"] for host in change["change"]["comparedWith"]["hosts"]] == [restarts]
+        run(site, f"verify {change['folder']}")
