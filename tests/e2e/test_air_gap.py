@@ -9,6 +9,7 @@ import pytest
 
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, run_bundle, run_bundlegen
+from tests.support.e2e.running_cluster import assert_clean
 
 pytestmark = pytest.mark.long("test_bare_host.py imports images, and test_control_plane.py unseals keys")
 
@@ -76,6 +77,7 @@ def test_rerun_recovers_a_host_that_rebooted_without_its_images(cluster: BuiltCl
     assert host.exec(["pgrep", "--exact", "etcd"], check=False).stdout == ""
     run_bundle(host, cluster.bundle(0))
     host.exec(["/usr/local/sbin/bundlegen-health", "--cluster", "--wait", "60"])
+    assert_clean([host])
 
 
 def _write_code_file(host: Host, code: str) -> str:

@@ -17,7 +17,7 @@ from tests.e2e.rig.writer import keys_of
 from tests.support.e2e.bare_hosts import BINARY_DIR, boot_bare_hosts, release_spec_fields
 from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
 from tests.support.e2e.image_baking import power_cycle
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, install_all
 
 ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
 REFUSED, UNHEALTHY = 11, 14
@@ -119,6 +119,7 @@ def test_damaged_image_store_fails_health_and_is_repaired(
         host.exec([HEALTH, "--cluster", "--wait", "60"])
     assert writer.report.harm() == "", writer.report
     assert len(host.exec(["pgrep", "--full", "containerd-shim"]).stdout.split()) == 1
+    assert_clean([host])
 
 
 @pytest.mark.long("a rare double fault")
@@ -134,6 +135,7 @@ def test_bundle_repairs_the_binaries_and_the_image_store_in_one_run(
         assert "Repairing the container runtime" in running.run(renewal, name).stdout
         host.exec([HEALTH, "--cluster", "--wait", "60"])
     assert writer.report.harm() == "", writer.report
+    assert_clean([host])
 
 
 @pytest.mark.long("test_maintain.py covers the command on hosts with packages")

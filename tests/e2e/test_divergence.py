@@ -21,7 +21,7 @@ from tests.support.e2e.restore import (
     run_etcdctl,
     take_snapshot,
 )
-from tests.support.e2e.running_cluster import HEALTH, install_all, wait_until
+from tests.support.e2e.running_cluster import HEALTH, assert_clean, install_all, wait_until
 
 pytestmark = pytest.mark.long("shell/test_restore_interleavings.py and shell/test_divergence.py cover the decisions")
 
@@ -62,6 +62,7 @@ def test_restore_whose_data_was_deleted_is_refused_before_the_downtime_and_a_new
     run_everywhere(running, change, "stop")
     install_all(change, running.hosts)
     assert [read_all_keys(running, index) for index in range(3)] == [{}] * 3
+    assert_clean(running.hosts.values())
 
 
 @pytest.mark.parametrize("write_count", [1, 3, 40], ids=["etcd notices", "etcd does not notice", "etcd never serves"])
@@ -117,3 +118,4 @@ def test_member_with_another_history_is_stopped_and_diagnose_leads_back(run_thre
     if "transferred leadership" in late.read("/root/run.log"):
         keys[0].pop("first-life", None)
     assert keys[0] == {"second-life": "x"}
+    assert_clean(running.hosts.values())

@@ -20,6 +20,7 @@ from tests.support.e2e.running_cluster import (
     HEALTH,
     PKI,
     RunningCluster,
+    assert_clean,
     installed_cert_serials,
     served_cert_serials,
     start_cluster,
@@ -104,6 +105,7 @@ def test_renewal_restores_quorum_after_all_certificates_expired(
                             keys_of=running.hosts["infra0"])  # fmt: skip
     change.import_receipts(running.hosts)
     keys_of(running.hosts["infra0"], running.credentials)
+    assert_clean(running.hosts.values())
 
 
 def _restart_etcd(host: Host) -> None:

@@ -18,7 +18,7 @@ from tests.support.e2e.bare_hosts import bare_layers, release_spec_fields
 from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
 from tests.support.e2e.image_baking import assert_is_member, bake_host, power_cycle, put_firstboot_bundles
 from tests.support.e2e.restore import copy_snapshot_to_hosts, read_all_keys, run_etcdctl, take_snapshot
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, install_all
 from tests.support.hardening_rules import (
     EVALUATED_RULES,
     Scan,
@@ -146,6 +146,7 @@ def test_restored_members_pass_every_rule(running: RunningCluster, tmp_path: Pat
     assert read_all_keys(running) == before
     for host in running.hosts.values():
         assert_compliant_and_healthy(host)
+    assert_clean(running.hosts.values())
 
 
 def test_replaced_member_passes_every_rule(running: RunningCluster) -> None:
@@ -153,6 +154,7 @@ def test_replaced_member_passes_every_rule(running: RunningCluster) -> None:
     host.reset()
     running.run(running.cluster.replace_member("infra2"), "infra2")
     assert_compliant_and_healthy(host)
+    assert_clean(running.hosts.values())
 
 
 def test_profile_is_removed_and_restored_by_a_rollback(running: RunningCluster) -> None:

@@ -19,7 +19,7 @@ from tests.e2e.rig.session import Session
 from tests.support.builds import make_environment, run_cli
 from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.host_keys import HOST_KEYS, HostKeyCluster, only_write_spec
-from tests.support.e2e.running_cluster import HEALTH, PKI, installed_cert_serials, served_cert_serials
+from tests.support.e2e.running_cluster import HEALTH, PKI, assert_clean, installed_cert_serials, served_cert_serials
 
 pytestmark = pytest.mark.long("waits for certificates to expire, and generates large RSA keys")
 
@@ -59,6 +59,7 @@ def test_expired_certificates_are_renewed_without_any_receipt(cluster: HostKeyCl
     cluster.run("infra0")
     assert read_peer_certificate(host).public_key() == expired.public_key()
     cluster.assert_healthy()
+    assert_clean([host])
 
 
 @pytest.fixture(scope="module", params=["1.1.1", "3."])

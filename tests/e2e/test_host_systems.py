@@ -15,7 +15,7 @@ from tests.e2e.rig.host import HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import keys_of
 from tests.support.e2e.clusters import BuiltCluster, etcdctl
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all, served_cert_serials
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, install_all, served_cert_serials
 
 pytestmark = pytest.mark.long("other tests cover the same operations on Debian 13")
 
@@ -92,6 +92,7 @@ def test_replaced_host_rejoins_with_the_data(running: RunningCluster) -> None:
     assert "infra1 is a voting member" in result.stdout
     running.hosts["infra1"].exec([HEALTH, "--cluster", "--wait", "90"])
     assert run_etcdctl(running, 1, "get", KEY, "--print-value-only", "--consistency=s") == f"{VALUE}\n"
+    assert_clean(running.hosts.values())
 
 
 def test_hung_containerd_is_reported_as_a_timeout(running: RunningCluster) -> None:

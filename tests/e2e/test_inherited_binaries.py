@@ -14,7 +14,7 @@ from tests.older import OldRelease
 from tests.support.e2e.bare_hosts import BINARY_DIR, boot_bare_hosts, release_spec_fields
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_host, run_bundle
 from tests.support.e2e.image_baking import assert_is_member, bake_host, power_cycle, put_firstboot_bundles
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, install_all
 
 pytestmark = pytest.mark.long("tests/integration/test_releases.py compares the files that both versions install")
 
@@ -116,3 +116,4 @@ def test_bundle_of_the_release_supplies_a_lost_binary(running: RunningCluster) -
     supplier = copy_bundle_to_host(host, running.cluster.bundle("infra1"), "/root/create")
     running.run(renewal, "infra1", "--payload", supplier)
     host.exec([HEALTH, "--cluster", "--wait", "60"])
+    assert_clean([host])

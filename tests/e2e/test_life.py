@@ -27,7 +27,7 @@ from tests.support.e2e.clusters import (
     run_bundlegen,
 )
 from tests.support.e2e.fault_recovery import INJECTED_FAULTS, InjectedFault, kill_installer, run_bundle_with_faults
-from tests.support.e2e.running_cluster import HEALTH
+from tests.support.e2e.running_cluster import HEALTH, assert_clean
 
 pytestmark = pytest.mark.long("tests/shell injects faults at each step")
 
@@ -194,6 +194,7 @@ def test_two_dead_members_must_be_removed_and_added_again(pool: HostPool) -> Non
         pool.finish_change()
     pool.hosts["infra4"].reset()
     add_members(pool, "infra3", "infra4")
+    assert_clean(pool.hosts[member] for member in pool.spec_hosts())
 
 
 def test_five_members_shrink_to_three_when_the_leader_leaves(pool: HostPool) -> None:
@@ -263,6 +264,7 @@ def test_replace_recovers_each_kind_of_loss(pool: HostPool, name: str, scenario:
     member = pool.members(others[0])[name]
     assert (member["ID"] == old_id) == (scenario == "moved")
     assert member["peerURLs"] == [f"https://{address}:2380"]
+    assert_clean(pool.hosts[member] for member in pool.spec_hosts())
 
 
 def test_replace_refuses_while_another_member_hangs(pool: HostPool) -> None:
@@ -294,3 +296,4 @@ def test_replace_refuses_while_another_member_hangs(pool: HostPool) -> None:
     assert {member.get("name"): member["ID"] for member in listing}["infra1"] == before["infra1"]["ID"]
     # If the run above refused, it succeeds now.
     pool.finish_change()
+    assert_clean(pool.hosts[member] for member in pool.spec_hosts())

@@ -15,7 +15,7 @@ from tests.e2e.rig.session import Session
 from tests.support.builds import read_host_bundle
 from tests.support.e2e import restore
 from tests.support.e2e.host_keys import HOST_KEYS, KILL_POINTS, HostKeyCluster
-from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, PKI, RunningCluster
+from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, PKI, RunningCluster, assert_clean
 from tests.support.private_key_scan import find_private_keys
 
 pytestmark = pytest.mark.long("takes ten minutes; test_host_keys.py covers enroll, create, renew and add")
@@ -97,6 +97,7 @@ def test_replacement_machine_joins_with_its_own_keys(cluster: HostKeyCluster, tm
         for bundle in cluster.change.change_dir.glob("infra[01].run"):
             cluster.run(bundle.stem)
     cluster.import_receipts()
+    assert_clean(cluster.hosts.values())
 
 
 def test_restore_onto_a_new_machine_works_after_it_has_enrolled(
@@ -118,3 +119,4 @@ def test_restore_onto_a_new_machine_works_after_it_has_enrolled(
     cluster.run_in_parallel("infra0", "infra1")
     cluster.import_receipts()
     assert restore.read_all_keys(running, 2)["before"] == "the snapshot"
+    assert_clean(cluster.hosts.values())

@@ -22,7 +22,7 @@ from tests.support.e2e.restore import (
     run_etcdctl,
     take_snapshot,
 )
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean
 
 pytestmark = pytest.mark.long("test_restore.py restores a cluster, and tests/shell injects faults at each step")
 
@@ -96,3 +96,4 @@ def test_restore_survives_faults_and_keeps_the_previous_data(running: RunningClu
         assert host.exec(["ls", "-A", DATA]).stdout.count("member") == 1 + len(moved_dirs)
     assert [read_all_keys(running, index) for index in range(3)] == [before] * 3
     assert not set(read_member_ids(running).values()) & set(old_ids.values())
+    assert_clean(running.hosts.values())

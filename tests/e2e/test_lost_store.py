@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.rig.writer import keys_of
 from tests.support.e2e.diagnosed_site import DiagnosedSite
-from tests.support.e2e.running_cluster import RunningCluster
+from tests.support.e2e.running_cluster import RunningCluster, assert_clean
 
 
 @pytest.mark.long("the model in tests/unit/test_recovery_model.py covers the plan")
@@ -40,3 +40,4 @@ def test_steps_replace_the_ca_with_only_the_codes_that_they_name(run_three: Call
     assert (writer.report.acknowledged > 0, writer.report.lost) == (True, [])
     assert diagnose()["outcome"] == "healthy"
     assert "unlock" not in site.type("bundlegen renew cluster.yaml")
+    assert_clean(running.hosts.values())

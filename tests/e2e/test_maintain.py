@@ -17,7 +17,7 @@ from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import at_once
 from tests.e2e.rig.writer import CREDENTIALS
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean
 
 pytestmark = pytest.mark.long("tests/shell/test_maintenance.py and test_host_tools.py cover the tools with stubs")
 
@@ -97,6 +97,7 @@ def test_full_database_recovers_by_the_printed_command_on_all_hosts_at_once(runn
     assert len(sudo(hosts[0], f"{ETCDCTL} get big --print-value-only").stdout) == 1000001
     assert_members_took_turns(hosts, 1)
     assert running.pids() == pids
+    assert_clean(hosts)
 
 
 def test_maintenance_on_all_hosts_at_once_interrupts_no_writes(running: RunningCluster) -> None:

@@ -10,7 +10,7 @@ import pytest
 from tests.e2e.rig.host import Host
 from tests.support.e2e.clusters import BuiltCluster, run_bundle
 from tests.support.e2e.record_commands import type_on_host
-from tests.support.e2e.running_cluster import HEALTH, PKI, wait_until
+from tests.support.e2e.running_cluster import HEALTH, PKI, assert_clean, wait_until
 
 pytestmark = pytest.mark.long("tests/shell/test_manual_edits.py covers these checks with stubs")
 
@@ -58,3 +58,4 @@ def test_data_restored_by_hand_survives_a_change_and_the_printed_remedy(
         assert "not permitted" not in type_on_host(host, command).stderr
     assert read_orders(host) == "newest"
     host.exec([HEALTH, "--cluster"])
+    assert_clean([host])

@@ -28,6 +28,7 @@ from tests.support.download_server import list_release_pages, serve_downloads
 from tests.support.e2e.bare_hosts import bare_layers, containerd_archive
 from tests.support.e2e.host_keys import only_write_spec
 from tests.support.e2e.package_layers import make_package_layer
+from tests.support.e2e.running_cluster import assert_clean
 from tests.support.e2e.site_preparation import prepare_site
 from tests.support.manual import TYPE_PASSPHRASE, format_backup_unpacking, list_protected_steps, read_first_command
 from tests.support.reader_shell import ReaderShell, open_reader_shell
@@ -238,3 +239,4 @@ def test_manual_creates_renews_tests_and_repairs_a_production_cluster(operator, 
     assert read_installed_changes(shell) == ["2-renew", "3-replace", "2-renew"]
     assert "pki/prod-etcd/ca/ca.key" in list_backup(shell, "3-replace")
     shell.type("bundlegen withdraw cluster.yaml", expect=4)
+    assert_clean(members)

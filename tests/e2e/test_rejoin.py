@@ -14,7 +14,7 @@ from tests.older import OldRelease
 from tests.support import fault_injection
 from tests.support.e2e.clusters import copy_bundle_to_host, etcdctl, run_bundlegen
 from tests.support.e2e.fault_recovery import cut_power, kill_installer
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean
 from tests.support.shell.hints import read_report_file
 
 pytestmark = pytest.mark.long("tests/shell/test_rejoin.py covers the same steps with stubs")
@@ -73,6 +73,7 @@ def test_damaged_member_rejoins_with_report_run_despite_power_cuts(running: Runn
     assert list_member_ids(running)[name] != old_id
     assert_healthy(running)
     assert sum(file.read_bytes() == damaged for file in host.path(DATA).glob("member.bundlegen-*/snap/db")) == 1
+    assert_clean(running.hosts.values(), ignored=())  # The installed release has no check of the lock.
 
 
 def start_kubelet_and_assert_no_etcd(host: Host) -> None:
@@ -96,6 +97,7 @@ def test_kubelet_that_is_started_during_a_rejoin_does_not_start_etcd(running: Ru
     assert (result.returncode, result.fault_injected) == (0, True), result.output
     assert writer.report.lost == [], writer.report
     assert_healthy(running)
+    assert_clean(running.hosts.values(), ignored=())  # The installed release has no check of the lock.
 
 
 def test_serving_leader_rejoins_from_the_installed_copy_and_later_changes_work(running: RunningCluster) -> None:
@@ -112,6 +114,7 @@ def test_serving_leader_rejoins_from_the_installed_copy_and_later_changes_work(r
     assert writer.report.lost == [], writer.report
     assert re.findall(r"Rejoined as member (\w+)", output) == [f"{list_member_ids(running)[name]:x}"]
     assert_healthy(running)
+    assert_clean(running.hosts.values())
 
 
 def test_serving_member_is_kept_while_new_incoming_peer_connections_are_dropped(running: RunningCluster) -> None:

@@ -12,7 +12,7 @@ import yaml
 
 from tests.e2e.rig.writer import TICK, Writer
 from tests.support.e2e.clusters import etcdctl, run_bundle
-from tests.support.e2e.running_cluster import HEALTH, KILL_INSTALLER_SCRIPT, RunningCluster
+from tests.support.e2e.running_cluster import HEALTH, KILL_INSTALLER_SCRIPT, RunningCluster, assert_clean
 
 PREFLIGHT_FAILED = 11
 DATA = "/var/lib/etcd"
@@ -68,6 +68,7 @@ def test_member_with_a_lost_disk_is_replaced_despite_a_kill(running: RunningClus
     assert current_members["infra1"]["ID"] != old_id
     assert_healthy(running)
     assert "Already installed; nothing changed." in run_bundle(lost, change.bundle("infra1")).stdout
+    assert_clean(running.hosts.values())
 
 
 @pytest.mark.long("tests/shell/test_members.py covers moving a member")
@@ -104,3 +105,5 @@ def test_moved_member_keeps_its_id_and_others_do_not_restart(running: RunningClu
     )
     assert {name: running.pids()[name] for name in ("infra0", "infra1")} == pids
     assert_healthy(replace(running, cluster=change))
+    # The test has added the address by hand, so no boot would assign it.
+    assert_clean(running.hosts.values(), ignored=("lock", "address"))

@@ -28,7 +28,7 @@ from tests.support.e2e.restore import (
     run_etcdctl,
     take_snapshot,
 )
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, install_all
 from tests.support.e2e.shutdown import shut_down, stop_network_at_shutdown
 
 NEW_HOST_COUNT = 2
@@ -90,6 +90,7 @@ def test_restored_cluster_accepts_later_changes(running: RunningCluster) -> None
     change = running.build_with_etcd_flags(**{"snapshot-count": "9999"})
     for name in running.hosts:
         assert "healthy: all members answer" in running.run(change, name).stdout
+    assert_clean(running.hosts.values())
 
 
 @pytest.mark.long("tests/integration/test_restore.py covers restoring to different hosts")
@@ -117,6 +118,7 @@ def test_restore_to_one_host_after_all_data_is_lost(running: RunningCluster) -> 
     assert read_all_keys(single) == before
     assert set(read_member_ids(single)) == {"infra0"}
     running.hosts["infra0"].exec([HEALTH, "--cluster", "--wait", "60"])
+    assert_clean([survivor])
 
 
 @pytest.mark.long("tests/integration/test_restore.py covers restoring to different hosts")
@@ -141,6 +143,7 @@ def test_restore_to_new_hosts_keeps_all_keys(
     restored = replace(running, cluster=cluster, hosts=hosts)
     assert [read_all_keys(restored, index) for index in range(NEW_HOST_COUNT)] == [before] * NEW_HOST_COUNT
     assert set(read_member_ids(restored)) == set(hosts)
+    assert_clean(hosts.values())
 
 
 @pytest.mark.long("tests/shell/test_open_database.py covers the rescue, and every verb that needs it")

@@ -18,6 +18,7 @@ from tests.e2e.rig.host import Host
 from tests.support import fault_injection
 from tests.support.builds import run_cli_in_process
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, ClusterHost, copy_bundle_to_host, run_bundle
+from tests.support.e2e.running_cluster import assert_clean
 
 pytestmark = pytest.mark.long("shell/test_sealed_snapshot.py and shell/test_restore_tables.py cover each side")
 
@@ -78,6 +79,7 @@ def test_member_unseals_the_snapshot_before_the_downtime_with_the_code_that_it_r
     assert "Unsealing" not in run_bundle(site.member, bundle, stdin="").stdout
     assert etcdctl(site.member, "get", "lasting").split() == ["lasting", "yes"]
     assert not list(site.member.path(layout.state_dir("shop")).glob("unsealed*"))
+    assert_clean([site.member])
 
 
 def test_restore_test_fails_if_etcd_lacks_a_key(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -19,7 +19,7 @@ from tests.support.e2e.clusters import USB_DIR
 from tests.support.e2e.control_planes import SKIP_ADDONS
 from tests.support.e2e.move import ETCDCTL, SECRET, Move, describe_site_with_every_feature, enroll
 from tests.support.e2e.old_cluster import ENCRYPTION_SETTINGS, OldCluster
-from tests.support.e2e.running_cluster import HEALTH, wait_until
+from tests.support.e2e.running_cluster import HEALTH, assert_clean, wait_until
 
 pytestmark = pytest.mark.long("tests/shell/test_link.py and test_apply_config.py cover the same rule every day")
 
@@ -159,6 +159,7 @@ def test_replacement_keeps_an_edited_config_map_an_upgrade_and_an_audit_log(site
     shutil.copy(member.path("/root/spring.db"), site.move.directory)
     site.provide_members(infra2="10.0.0.9")
     site.change_etcd("replace", "infra2")
+    assert_clean(site.move.members.values())
 
 
 def test_renewal_and_rotation_keep_proxy_variables(site):
@@ -177,6 +178,7 @@ def test_restore_of_a_snapshot_that_names_a_retired_host(site):
     revision = site.read_revision()
     site.change_etcd("restore", "--snapshot", "spring.db")
     assert site.read_revision() > revision
+    assert_clean(site.move.members.values())
 
 
 def test_edit_of_the_settings_succeeds_with_the_lines_that_its_refusal_prints(site):

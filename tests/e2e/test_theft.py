@@ -15,7 +15,7 @@ from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import CREDENTIALS, keys_of
 from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.host_keys import HOST_KEYS, HostKeyCluster, only_write_spec
-from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, PKI, RunningCluster
+from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, PKI, RunningCluster, assert_clean
 from tests.support.enrollment import encode_key
 
 pytestmark = pytest.mark.long("tests/integration/test_theft.py checks the certificates of every procedure")
@@ -86,3 +86,4 @@ def test_etcd_refuses_the_keys_of_a_stolen_host_and_no_write_is_lost(
     for index in range(len(MEMBERS)):
         assert running.accepts_client(index, running.credentials)
         assert not running.accepts_client(index, thief)
+    assert_clean(cluster.hosts.values())

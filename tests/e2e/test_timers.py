@@ -17,7 +17,7 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.watcher import etcdctl_argv
 from tests.support.e2e.clusters import BuiltCluster
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, start_cluster, wait_until
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, start_cluster, wait_until
 
 pytestmark = pytest.mark.long("fills a cluster; tests/shell covers the decisions, the locks and the dead share")
 
@@ -151,3 +151,4 @@ def test_members_that_all_serve_from_replaced_databases_fail_and_keep_every_writ
         for host in hosts:
             host.boot()
         running.hosts["infra0"].exec([HEALTH, "--full-hash", "--wait", "180"], timeout=300)
+    assert_clean(running.hosts.values())

@@ -22,9 +22,10 @@ from tests.support.e2e.restore import (
     run_etcdctl,
     take_snapshot,
 )
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, install_all
 
 MOVED = "10.0.0.17"
+MOVED_HOST_CHECKS = ("lock", "address")  # A test adds that address by hand, so no boot would assign it.
 DATA_MOVED_BACK = re.compile(r"moved this member's previous data from \S+ back to /var/lib/etcd/member")
 
 pytestmark = pytest.mark.long("tests/shell/test_uninstalled.py covers reinstalling with stubs")
@@ -69,6 +70,7 @@ def uninstall_and_reinstall(running: RunningCluster, last: BuiltCluster, older: 
 def test_added_members_can_be_reinstalled(running: RunningCluster) -> None:
     run_etcdctl(running, "put", "key", "after add")
     uninstall_and_reinstall(running, running.cluster, {})
+    assert_clean(running.hosts.values())
 
 
 def test_moved_member_can_be_reinstalled(running: RunningCluster) -> None:
@@ -89,6 +91,7 @@ def test_moved_member_can_be_reinstalled(running: RunningCluster) -> None:
     at_once([partial(running.run, change, name) for name in ("infra0", "infra2")])
     run_etcdctl(running, "put", "key", "after move")
     uninstall_and_reinstall(running, change, {"infra1": "2-add"})
+    assert_clean(running.hosts.values(), ignored=MOVED_HOST_CHECKS)
 
 
 def test_restored_cluster_is_reinstalled_with_its_data_since_the_restore(
@@ -105,6 +108,7 @@ def test_restored_cluster_is_reinstalled_with_its_data_since_the_restore(
         host.exec(["sh", "-c", f"rm {USB_DIR}/*.db"])
     uninstall_and_reinstall(running, change, {"infra0": "create", "infra1": "3-replace", "infra2": "2-add"})
     assert read_all_keys(running) == {"key": "after move", "right": "yes"}
+    assert_clean(running.hosts.values(), ignored=MOVED_HOST_CHECKS)
 
 
 def test_replaced_members_can_be_reinstalled(running: RunningCluster) -> None:
@@ -125,3 +129,4 @@ def test_replaced_members_can_be_reinstalled(running: RunningCluster) -> None:
         assert DATA_MOVED_BACK.search(result.stdout), result.stdout
     at_once([partial(assert_installed_and_healthy, running, change, name) for name, change in last.items()])
     assert (read_all_keys(running), read_member_ids(running)) == (keys, member_ids)
+    assert_clean(running.hosts.values(), ignored=MOVED_HOST_CHECKS)

@@ -17,7 +17,7 @@ from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
 from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle, run_bundlegen
 from tests.support.e2e.restore import copy_snapshot_to_hosts, read_all_keys, run_etcdctl
-from tests.support.e2e.running_cluster import HEALTH, RunningCluster, start_cluster
+from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, start_cluster
 
 pytestmark = pytest.mark.long("tests/shell/test_upgrade.py covers upgrades with stubs")
 
@@ -184,3 +184,4 @@ def assert_hint_restores_the_previous_etcd(running: RunningCluster, step: Step, 
     assert keys
     assert "after-the-upgrade" not in keys
     run_etcdctl(running, "put", "after-the-restore", "kept")
+    assert_clean(running.hosts.values())

@@ -30,7 +30,7 @@ from tests.support import company_pki
 from tests.support.builds import make_environment
 from tests.support.e2e import control_planes
 from tests.support.e2e.bare_hosts import boot_bare_hosts, release_spec_fields
-from tests.support.e2e.running_cluster import HEALTH
+from tests.support.e2e.running_cluster import HEALTH, assert_clean
 from tests.support.e2e.site_preparation import prepare_for_recovery_step
 
 MEMBERS = {"db1": "10.0.0.41", "db2": "10.0.0.42", "db3": "10.0.0.43"}
@@ -268,9 +268,7 @@ class DiagnosedSite:
 
     def assert_clean(self) -> None:
         """Assert that every member passes its health check, and that nothing forbids its reboot."""
-        for host in self.spec["hosts"]:
-            # No reboot follows, so each check would keep the next one waiting for the lock.
-            self.on(host["name"], f"{HEALTH} --before-reboot --accept-downtime --ignore lock --wait 60")
+        assert_clean(self.machines[host["name"]] for host in self.spec["hosts"])
 
     def copy_files(self, source: str, paths: str) -> Callable[[str], None]:
         """Save files of a machine, and return a function that puts them on another one."""

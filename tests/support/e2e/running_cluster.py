@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -117,6 +117,19 @@ def install_all(cluster: BuiltCluster, hosts: Mapping[str, Host]) -> None:
     """Run all bundles in parallel, and wait until every host reports a healthy cluster."""
     at_once([partial(run_bundle, host, cluster.bundle(name)) for name, host in hosts.items()])
     at_once([partial(host.exec, [HEALTH, "--cluster", "--wait", "60"]) for host in hosts.values()])
+
+
+def assert_clean(hosts: Iterable[Host], ignored: Sequence[str] = ("lock",)) -> None:
+    """Assert that each member passes its health check, and that nothing forbids its reboot. It ends a recovery.
+
+    Args:
+        hosts: The members.
+        ignored: The checks to ignore. No reboot follows, so each host would keep the next one waiting for the lock.
+    """
+    options = [word for name in ignored for word in ("--ignore", name)]
+    for host in hosts:
+        # This includes every check of a plain run.
+        host.exec([HEALTH, "--before-reboot", "--accept-downtime", *options, "--wait", "60"], timeout=600)
 
 
 def start_cluster(
