@@ -35,7 +35,7 @@ def test_every_command_prints_its_expected_output(
     change = shutil.copytree(cluster.change_dir, tmp_path / "change")
     (tmp_path / "allowed_signers").write_text(f"approver {key.with_suffix('.pub').read_text()}")
     code = (cluster.directory / "codes").read_text().split()[-1]
-    commands = read_record_commands(cluster, 10)
+    commands = read_record_commands(cluster, 9)
     install = next(step for step in commands if step.text == "sh infra0.run")
     for command in commands:
         if command.text.startswith("bash "):  # Install again, so that the installed script can roll back.
