@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 
 import pytest
 
@@ -136,6 +137,15 @@ def test_every_return_names_its_status() -> None:
     """A rollback runs in the EXIT trap, where a bare `return` gives the status from before the trap."""
     bare = re.compile(r"(^|[;|&]) *return *($|;)", re.MULTILINE)
     assert [name for name in list_shell_templates() if bare.search(resources.read_template(name))] == []
+
+
+def test_every_function_is_used() -> None:
+    """Verbs and checks are called by a computed name, and makeself calls its own functions."""
+    code = re.sub(r"(?m)^ *#.*", "", "".join(resources.read_template(name) for name in list_shell_templates()))
+    mentions = Counter(re.findall(r"\w+", code))
+    functions = re.findall(r"(?m)^(?!do_|check_|hygiene_|MS_)(\w+)\(\) ", code)
+    assert functions
+    assert [name for name in functions if mentions[name] == 1] == []
 
 
 def test_installer_has_no_unused_or_unassigned_variable() -> None:

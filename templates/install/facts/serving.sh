@@ -64,24 +64,6 @@ has_current_data() {
   etcd_post_json "${address}" /v3/kv/range "${LINEARIZABLE_READ}"
 }
 
-# Prints the address of a member that answers a linearizable read, preferably the local one.
-# Returns: 1 if there is none.
-find_serving_address() {
-  local member
-  if has_current_data "${CONF[ADDRESS]}"; then
-    printf '%s' "${CONF[ADDRESS]}"
-    return 0
-  fi
-  etcd_request_all "${CONF[CLIENT_PORT]}" POST /v3/kv/range "${LINEARIZABLE_READ}" "${OTHER_MEMBERS[@]}"
-  for member in "${OTHER_MEMBERS[@]}"; do
-    if [[ ${HTTP_STATUS_BY_MEMBER[${member}]} == 200 ]]; then
-      printf '%s' "${MEMBER_ADDRESS[${member}]}"
-      return 0
-    fi
-  done
-  return 1
-}
-
 # Tests whether the local member is streaming a snapshot to any client.
 is_sending_snapshot() {
   awk '

@@ -104,7 +104,7 @@ try_next_start() {
     fi
   fi
   [[ -f ${NEXT_FILES[${POD_MANIFEST}]-${POD_MANIFEST}} ]] || return 0
-  log_info "  letting kubelet start a trial Pod before etcd stops"
+  log_info "  letting kubelet start a trial Pod first"
   if try_next_pod; then
     return 0
   elif [[ ${TRIAL_FAULT} == trial ]]; then
