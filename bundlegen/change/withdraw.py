@@ -17,8 +17,7 @@ from bundlegen.output import ticket_archive
 from bundlegen.output.directory import remove_unfinished_changes, remove_written_files
 from bundlegen.output.ownership import list_builds, take_inventory, warn_about_foreign_files
 from bundlegen.plan.hints import format_correction_hint, format_first_change_hint, format_import_hint
-from bundlegen.record.bundle_commands import format_bundle_command, format_directory_command
-from bundlegen.record.visit import format_visit, name_drive_directory
+from bundlegen.record.visit import format_rollback_visit
 from bundlegen.spec.load import load_spec
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
@@ -83,10 +82,7 @@ def plan_withdrawal(
     """
     for change in changes:
         if hosts := history.hosts_touched_by(change):
-            command = format_bundle_command(layout.bundle_name(hosts[0]), "rollback")
-            if change.spec.get("trust"):
-                drive = name_drive_directory(cluster, change.name)
-                command = format_visit(format_directory_command("rollback"), drive)
+            command = format_rollback_visit(cluster, change, hosts[0])
             raise ConflictError(
                 f"cannot withdraw {change.name}: receipts show that {', '.join(hosts[:4])} ran it",
                 hint=f"build a new change instead; or roll back each host ({command}), then "

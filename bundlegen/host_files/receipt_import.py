@@ -14,8 +14,8 @@ from bundlegen.errors import ConflictError
 from bundlegen.forks.last_runs import UnknownReceipt, find_last_runs, keep_unknown_receipt, load_unknown_receipts
 from bundlegen.host_files.next_keys import check_next_keys
 from bundlegen.plan.hints import make_rebuild_command
-from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.record.receipts import HostReceipt, ReceiptFile
+from bundlegen.record.visit import format_rollback_visit
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry, ReceiptEntry, is_no_op_run
 from bundlegen.store.history import History
@@ -107,8 +107,9 @@ def reinstate_changes(store: Store) -> Iterator[str]:
         if hosts := [host for host, run in runs.items() if run.change in descendants]:
             entry, latest_id = change.entry, change.id
             store.append_history(entry)
-            bundle = layout.bundle_name(hosts[0])
-            rollback = format_bundle_command(bundle, "rollback", has_verifier=bool(entry.spec.get("trust")))
+            # A host that ran a later change may have no bundle in this one.
+            example = next(host for host in (*hosts, *entry.hosts) if host in entry.hosts)
+            rollback = format_rollback_visit(store.path.name, entry, example)
             subject = (
                 entry.name
                 if all(runs[host].change is change for host in hosts)

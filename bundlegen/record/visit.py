@@ -14,10 +14,16 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.record.blocks import WILDCARD
-from bundlegen.record.bundle_commands import DIRECTORY_COMMAND, WRITE_BACK_OPTION
+from bundlegen.record.bundle_commands import (
+    DIRECTORY_COMMAND,
+    WRITE_BACK_OPTION,
+    format_bundle_command,
+    format_directory_command,
+)
 from bundlegen.record.procedure import Step
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
+from bundlegen.store.entries import HistoryEntry
 from bundlegen.system.invocation import quote_path
 
 MOUNT_POINT: Final = "/mnt/usb"
@@ -96,6 +102,16 @@ def format_step_visit(change: ChangeRecord, step: Step, command: str) -> str:
     words = command.split(" ")
     checksum = next((host.sha256 for host in change.hosts if host.bundle in words), "")
     return format_visit(command, directory, writes_back=step.bundle_verb in WRITE_BACK_VERBS, checksum=checksum)
+
+
+def format_rollback_visit(cluster: str, change: HistoryEntry, host: str) -> str:
+    """Return the line that verifies the bundle of a change that ``host`` has run, and rolls the change back."""
+    directory = name_drive_directory(cluster, change.name)
+    # The host may have run an earlier build of a regenerated change, which had no key.
+    if change.spec.get("trust") or (change.signing_keys and not change.earlier_builds):
+        return format_visit(format_directory_command("rollback"), directory)
+    command = format_bundle_command(layout.bundle_name(host), "rollback")
+    return format_visit(command, directory, writes_back=True, checksum=change.hosts[host].sha256)
 
 
 def list_expected_lines(step: Step) -> tuple[str, ...]:

@@ -24,6 +24,7 @@ from tests.support.spec_changes import (
     read_history_entries,
 )
 
+VERIFIED_ROLLBACK = "(sudo /usr/local/sbin/bundlegen-apply /mnt/usb/prod-3-configure rollback)"
 LATE = "2099-01-01T00:59:00Z"
 
 
@@ -58,7 +59,9 @@ def test_reverting_confirmed_change_builds_new_change(workdir: Path) -> None:
 
 def test_withdraw_refuses_until_host_has_rolled_back(run_refused: Callable[..., str], cwd: Path) -> None:
     import_fake_receipts(cwd, "3-configure", 0)
-    assert "cannot withdraw 3-configure: receipts show that infra1 ran it" in run_refused(4, "withdraw", "cluster.yaml")
+    refusal = run_refused(4, "withdraw", "cluster.yaml")
+    assert "cannot withdraw 3-configure: receipts show that infra1 ran it" in refusal
+    assert VERIFIED_ROLLBACK in refusal
     # After a rollback, the host no longer counts as having run the change.
     record = json.loads((cwd / "out/prod/3-configure/change.json").read_text())
     later: dict[str, Any] = {"startedAt": "2099-01-01T00:59:00Z", "endedAt": "2099-01-01T01:00:00Z"}
@@ -135,10 +138,9 @@ def test_receipt_reinstates_withdrawn_change(cwd: Path, capsys: pytest.CaptureFi
     assert call_main(["withdraw", "cluster.yaml"]) == 0
     assert "3-configure was already withdrawn." in capsys.readouterr().out
     assert call_main(["reconcile", "ticket", "ran.json", "--pki", "pki"]) == 6
-    assert (
-        "warning: infra1 ran 3-configure, which was withdrawn; the change has been reinstated."
-        in capsys.readouterr().err
-    )
+    warning = capsys.readouterr().err
+    assert "warning: infra1 ran 3-configure, which was withdrawn; the change has been reinstated." in warning
+    assert VERIFIED_ROLLBACK in warning
     assert call_main(["withdraw", "cluster.yaml"]) == 4
     assert read_tree(build(cwd)) == approved
 

@@ -339,7 +339,7 @@ def test_authentication_is_off_only_while_the_membership_changes():
     assert "auth" not in str(break_site("authentication_enabled", "member_stopped db2").diagnose().steps)
 
 
-@pytest.mark.parametrize(("phase", "advice"), [("pending", "CHANGE.md"), ("stopped", "cp1.run -- rollback")])
+@pytest.mark.parametrize(("phase", "advice"), [("pending", "CHANGE.md"), ("stopped", "its rollback plan")])
 def test_members_get_no_steps_while_the_old_etcd_has_the_data(phase, advice):
     rehearsal = break_site("all_members_uninstalled", choices=PLAIN_SITE._replace(control_planes=1))
     reports = [type(report).model_validate({**dict(report), "move": {"phase": phase}}) for report in rehearsal.reports]

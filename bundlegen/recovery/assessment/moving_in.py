@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from bundlegen import layout
-from bundlegen.record.bundle_commands import format_bundle_command
 from bundlegen.recovery.assessment.cluster_state import Survey
 from bundlegen.recovery.result import Finding
 from bundlegen.steps import Target
@@ -26,16 +25,13 @@ def find_unfinished_move(survey: Survey) -> Finding | None:
     if not first.moves_in or not waiting:
         return None
     record = survey.site.output / first.name / layout.RECORD_MARKDOWN
-    signer = survey.site.cluster.trust.signer if survey.site.cluster.trust else ""
     names = ", ".join(waiting)
-    rollback = format_bundle_command(layout.bundle_name(waiting[0]), "rollback", signer=signer)
     if len(waiting) < len(phases):
         state = f"An API server uses the new members already, but not that of {names}. Switch it too, as {record} says."
     elif "stopped" in phases.values():
         state = (
             f"The API server is stopped, and has not switched to the new members. To finish the move, follow {record} "
-            "from the final snapshot. To return to the old etcd, run the rollback on each control plane, as in: "
-            f"{rollback}"
+            "from the final snapshot. To return to the old etcd, follow its rollback plan."
         )
     else:
         state = f"The API server on {names} still uses the old etcd. To move, follow {record}."
