@@ -13,9 +13,7 @@ from typing import Any
 
 import pytest
 
-from bundlegen.pki.signatures import sign_checksums
 from bundlegen.sealing.unlock_codes import find_unlock_code
-from bundlegen.store.signing_keys import load_keys
 from tests.support.builds import make_spec_data, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.bundle_tampering import set_conf_values
@@ -76,8 +74,10 @@ def test_archive_is_reproduced_and_goes_with_its_change(site: Path) -> None:
     assert (site / ARCHIVE).read_bytes() == original
     run(site, "build", "--ticket", "CHG2", "--sign-key", "key", "--replace")
     assert b"CHG2" in zipfile.ZipFile(site / ARCHIVE).read("change.txt")
+    run(site, "build", "--ticket", "CHG2", "--sign-key", "key", "--replace", "--extension", "txt")
+    assert [*site.glob("out/*.zip*")] == [site / f"{ARCHIVE}.txt"]
     run(site, "withdraw", "cluster.yaml")
-    assert not (site / ARCHIVE).exists()
+    assert not [*site.glob("out/*.zip*")]
 
 
 def test_archive_has_only_the_record_if_keys_are_readable(tmp_path: Path) -> None:
@@ -159,9 +159,7 @@ def test_other_version_passes_only_with_a_trusted_signature(site: Path, command:
     (site / "pki").rename(site / "elsewhere")
     for bundle in change.glob("*.run"):
         bundle.write_bytes(repack_bundle(bundle, set_conf_values(BUNDLEGEN_VERSION="0.99.0")))
-    rewrite_checksums(change)
-    signatures = sign_checksums((change / "SHA256SUMS").read_bytes(), load_keys(site / "elsewhere/prod").values())
-    (change / "SHA256SUMS.store.sig").write_bytes(signatures)
+    rewrite_checksums(change, site / "elsewhere/prod")
     for key, status in (("other", 6), ("key", 0)):
         (change / "SHA256SUMS.sig").unlink()
         sign = ["ssh-keygen", "-q", "-Y", "sign", "-n", "bundlegen", "-f", site / key, change / "SHA256SUMS"]

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from bundlegen import layout
 from bundlegen.diff.baseline import Baseline
 from bundlegen.plan.operations import registry
 from bundlegen.procedure.registry import add_procedure
@@ -53,6 +54,12 @@ def hide_restart_in_recorded_files(data: dict[str, Any]) -> None:
         }
 
 
+def hide_restart_but_show_another_file(data: dict[str, Any]) -> None:
+    hide_restart_in_recorded_files(data)
+    for previous in data["previous"]["hosts"]:
+        previous["files"][layout.GUARD_COMMAND] = "0" * 64
+
+
 def hide_edits_in_both_specs(data: dict[str, Any]) -> None:
     data["identity"]["spec"] = data["previous"]["identity"]["spec"]
 
@@ -74,6 +81,7 @@ FORGED_EVIDENCE: dict[str, Callable[[dict[str, Any]], object]] = {
     "previous specification": lambda data: data["previous"]["identity"].update(spec=data["identity"]["spec"]),
     "new specification": hide_edits_in_both_specs,
     "recorded files": hide_restart_in_recorded_files,
+    "all but one recorded file": hide_restart_but_show_another_file,
     "certificates": lambda data: data["previous"]["hosts"][0].update(
         certificates=data["previous"]["hosts"][1]["certificates"]
     ),
@@ -95,9 +103,10 @@ def test_first_page_that_was_rendered_from_a_forged_record_fails(built_change: P
         record = record.model_copy(update=fields)
     record = add_procedure(record)
     narrative = registry.get_operation(record.operation).render_narrative(record)
+    (change / layout.RECORD_ANNEX).unlink(missing_ok=True)
     for name, content in render.render_record_files(record, narrative).items():
         (change / name).write_bytes(content)
-    rewrite_checksums(change)
+    rewrite_checksums(change, built_change.parents[2] / "pki/prod")
     for command in ("verify", "inspect", "audit"):
         assert run(tmp_path, command, "change").returncode == (0 if case == "nothing" else 6)
 

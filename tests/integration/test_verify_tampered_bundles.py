@@ -75,6 +75,11 @@ def change(built_change: Path, tmp_path: Path) -> Path:
     return Path(shutil.copytree(built_change, tmp_path / "create"))
 
 
+@pytest.fixture
+def store(built_change: Path) -> Path:
+    return built_change.parents[2] / "pki/prod"
+
+
 KUBELET_CONFIG = "/etc/systemd/system/kubelet.service.d/kubelet.conf"
 MALICIOUS_SCRIPT = b"#!/bin/bash -p\nid > /evil\n"
 HOST_BUNDLE_EDITS: dict[str, BundleEdit] = {
@@ -194,10 +199,11 @@ def test_tampered_host_bundle_is_rejected_alone_and_in_its_change(
     assert not (change / "evil").exists()
 
 
-def test_inspect_reports_a_tampered_bundle(change: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_inspect_reports_a_tampered_bundle(change: Path, store: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = change / f"{HOST}.run"
     assert main(["inspect", str(path)]) == 0
     path.write_bytes(repack_bundle(path, HOST_BUNDLE_EDITS["replaced health command"]))
+    rewrite_checksums(change, store)
     capsys.readouterr()
     assert main(["inspect", str(path), "--json"]) == 6
     assert json.loads(capsys.readouterr().out)["faults"]
@@ -222,9 +228,10 @@ BASE_BUNDLE_EDITS: dict[str, BundleEdit] = {
 
 
 @pytest.mark.parametrize("case", BASE_BUNDLE_EDITS)
-def test_tampered_base_bundle_is_rejected(change: Path, case: str) -> None:
+def test_tampered_base_bundle_is_rejected(change: Path, store: Path, case: str) -> None:
     path = change / "base.run"
     path.write_bytes(repack_bundle(path, BASE_BUNDLE_EDITS[case]))
+    rewrite_checksums(change, store)
     assert fatal_findings(path)
     assert main(["inspect", str(path)]) == 6
 
@@ -259,7 +266,9 @@ def test_modified_byte_in_a_rendered_file_is_detected(built_change: Path, host: 
         assert check_bundle_contents(modify_byte(bundle, name, offset, rng)).faults, (name, offset)
 
 
-def test_stub_with_command_substitution_in_its_label_is_rejected(change: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stub_with_command_substitution_in_its_label_is_rejected(
+    change: Path, store: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
     path = change / f"{HOST}.run"
     monkeypatch.chdir(change)
     bundle = read_bundle(path)
@@ -267,7 +276,7 @@ def test_stub_with_command_substitution_in_its_label_is_rejected(change: Path, m
         "etcd $(id > evil), create: infra1", bundle.pieces
     )
     path.write_bytes(header + path.read_bytes()[len(bundle.stub) :])
-    rewrite_checksums(change)
+    rewrite_checksums(change, store)
     assert fatal_findings(path)
     assert main(["inspect", str(path)]) == 6
 
@@ -309,18 +318,18 @@ def test_image_list_that_does_not_match_the_archives_is_rejected(
     assert fatal_findings(path)
 
 
-def test_extra_file_in_the_images_directory_is_rejected(change: Path) -> None:
+def test_extra_file_in_the_images_directory_is_rejected(change: Path, store: Path) -> None:
     path = change / f"{HOST}.run"
     path.write_bytes(repack_bundle(path, plant_file("images/evil.txt")))
-    rewrite_checksums(change)
+    rewrite_checksums(change, store)
     assert path.name in fatal_locations(change)
     assert main(["inspect", str(path)]) == 6
 
 
-def test_bundle_of_another_version_fails_inspect_and_in_a_mixed_change(change: Path) -> None:
+def test_bundle_of_another_version_fails_inspect_and_in_a_mixed_change(change: Path, store: Path) -> None:
     path = change / f"{HOST}.run"
     path.write_bytes(repack_bundle(path, set_conf_values(BUNDLEGEN_VERSION="7.0.0")))
-    rewrite_checksums(change)
+    rewrite_checksums(change, store)
     assert main(["inspect", str(path)]) == 6
     assert path.name in fatal_locations(change)  # All bundles of a change must come from the same version.
 
@@ -337,12 +346,12 @@ def test_bundle_of_another_version_fails_inspect_and_in_a_mixed_change(change: P
     ],
 )
 def test_edited_installer_fails_whatever_version_it_declares(
-    values: dict[str, str], is_partial: bool, change: Path
+    values: dict[str, str], is_partial: bool, change: Path, store: Path
 ) -> None:
     path = change / f"{HOST}.run"
     edit = combine_edits(replace_in_file(layout.INSTALLER, b"\n", b"\n# added\n"), set_conf_values(**values))
     path.write_bytes(repack_bundle(path, edit))
-    rewrite_checksums(change)
+    rewrite_checksums(change, store)
     output = json.loads(run_cli_in_process(change, "verify", path.name, "--json").stdout)
     assert not output["good"]
     assert output["partial"] or not is_partial

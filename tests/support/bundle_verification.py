@@ -17,10 +17,12 @@ from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.stub import MakeselfStub, recover_stub_template
 from bundlegen.change.build import BuildResult, build_change
 from bundlegen.change.inputs import BuildSettings
+from bundlegen.pki.signatures import sign_checksums
 from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.reader.change_files import VerifyFinding
 from bundlegen.record import builder as make_record
 from bundlegen.store.entries import Request
+from bundlegen.store.signing_keys import load_keys
 from bundlegen.system.clock import now
 from bundlegen.verify.origin import OriginCheck
 from bundlegen.verify.result import CheckOptions
@@ -114,10 +116,14 @@ def replace_bundle(directory: Path, name: str, content: bytes) -> None:
     rewrite_checksums(directory)
 
 
-def rewrite_checksums(directory: Path) -> None:
+def rewrite_checksums(directory: Path, store: Path | None = None) -> None:
+    """Correct SHA256SUMS. Unless ``store`` signs it again, every command fails because of the stale signature."""
     names = sorted(path.name for path in directory.iterdir() if path.name not in layout.CHECKSUM_FILES)
     checksums = {name: hashlib.sha256((directory / name).read_bytes()).hexdigest() for name in names}
-    (directory / layout.CHECKSUMS_FILE).write_bytes(make_record.render_checksums(checksums))
+    content = make_record.render_checksums(checksums)
+    (directory / layout.CHECKSUMS_FILE).write_bytes(content)
+    if store is not None:
+        (directory / layout.STORE_SIGNATURE_FILE).write_bytes(sign_checksums(content, load_keys(store).values()))
 
 
 def list_findings(path: Path, at: datetime | None = None, **trust: Any) -> list[VerifyFinding]:
