@@ -124,6 +124,15 @@ def test_archive_with_a_flipped_header_bit_is_refused_or_unpacks_alike_with_ever
         assert [*alterations.unpack_with_each_tool(path, tmp_path / "unpacked")] == [files] * 3, (offset, bit)
 
 
+def test_archive_with_a_key_between_its_last_file_and_its_index_is_refused(tmp_path: Path) -> None:
+    with zipfile.ZipFile(path := tmp_path / "a.zip", "w") as archive:
+        archive.writestr("SHA256SUMS", b"first")
+        assert archive.fp
+        archive.start_dir += archive.fp.write(PLANTED_KEYS[0])
+    with pytest.raises(VerificationError, match="belongs to none of its files"), open_attachments(path):
+        pass
+
+
 def test_key_in_the_gzip_header_of_a_bundle_is_not_called_absent(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     compress = pieces._compress_gzip_member
 

@@ -96,6 +96,14 @@ def test_file_in_the_way_is_kept_and_nothing_is_recorded(site: Path, name: str, 
     run_bundlegen(site, *words)
 
 
+def test_replacement_next_to_a_foreign_file_removes_what_it_no_longer_has(site: Path) -> None:
+    plant(site, "prod/create/notes.txt")
+    before = read_tree(site / "out").keys()
+    run_bundlegen(site, "build", "--replace", "--base")
+    run_bundlegen(site, "build", "--replace")
+    assert read_tree(site / "out").keys() == before
+
+
 def test_withdraw_keeps_an_archive_to_which_a_file_was_added(site: Path) -> None:
     with zipfile.ZipFile(site / "out/prod-create.zip", "a") as archive:
         archive.writestr("approval.pdf", "approved")

@@ -84,6 +84,8 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
     assert [host["payloadDigest"] for host in hosts] == [host["payloadDigest"] for host in original["hosts"]]
     write_receipts(cluster, original, payloadDigest="0" * 64)
     assert {item["fault"] for item in run_json(cluster, f"reconcile {CREATE} receipts", 6)["refused"]} == {"foreign"}
+    # The hosts have run the earlier build, which gave them no key to verify a rollback with.
+    assert "(sudo sha256sum " in run(cluster, "withdraw cluster.yaml", 4).stderr
 
     regenerated = read_tree(cluster / CREATE)
     shutil.rmtree(cluster / "out")

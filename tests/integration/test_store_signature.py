@@ -75,11 +75,12 @@ def test_new_ca_brings_a_new_key_and_the_earlier_one_still_signs(mine, host, tmp
     assert (len(first), second, third[:1], len(set(third))) == (1, first, first, 2)
     for key in (earlier, "pki/prod/store.pub"):
         assert "Signed by the store" in mine.run(f"verify out/prod/3-rotate-ca --store-key {key}")
-    assert "has no signature with the key" in mine.run("verify out/prod/create --store-key pki/prod/store.pub", 6)
     built = read_tree(mine.output / "2-renew")
     shutil.rmtree(mine.output / "2-renew")
     mine.run("build --change 2-renew")
     assert read_tree(mine.output / "2-renew") == built
+    # The rebuild must not publish the earlier key again.
+    assert "has no signature with the key" in mine.run("verify out/prod/create --store-key pki/prod/store.pub", 6)
 
 
 def test_public_file_vouches_for_a_report_and_only_for_its_own_store(mine, tmp_path):
@@ -93,6 +94,9 @@ def test_public_file_vouches_for_a_report_and_only_for_its_own_store(mine, tmp_p
     assert "is not the public key of a store" in mine.run("verify out/prod/create --store-key cluster.yaml", 2)
     (mine.output / "create" / layout.STORE_SIGNATURE_FILE).unlink()
     mine.run("verify out/prod/create", 6)
+    # Without the record, only the option demands a signature.
+    (mine.output / "create" / layout.RECORD_JSON).unlink()
+    mine.run("verify out/prod/create/infra0.run --store-key pki/prod/store.pub", 6)
 
 
 def test_clone_has_only_the_public_file_and_makes_no_second_ca_until_told_to(mine, tmp_path):

@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import subprocess
 
 import pytest
 
@@ -161,3 +162,19 @@ def test_member_is_held_back_only_while_a_member_that_has_served_runs_without_it
     list_members()
     three.set_stub("infra1/cluster", "abc")
     assert run_guard(three)[0] == 0
+
+
+def test_guard_recognizes_an_emptied_member_with_an_ipv6_address(tmp_path):
+    (tmp_path / "guard").write_bytes(Payload().files[GUARD][1])
+    (tmp_path / "0.wal").write_text('{"clientURLs":["https://[fd00::7]:2379"]}')
+    (tmp_path / "openssl").write_text(
+        r"""#!/bin/bash
+        [[ $* == *' -connect [fd00::7]:2380 '* ]] && printf 'X-Etcd-Cluster-Id: 7\r\n\r\n[{"peerURLs":[]}]\n'"""
+    )
+    (tmp_path / "openssl").chmod(0o755)
+    script = """
+    source <(sed '$d' guard)
+    PATH=${PWD}:${PATH} WAL_CLUSTER_ID=7 MEMBER_RECORD[DATA_DIR]=. PKI_DIR=. PEER_PORT=2380 CLIENT_PORT=2379
+    read_setting() { echo "${!1}"; }
+    print_if_emptied infra1=fd00::7 ./0.wal"""
+    assert subprocess.check_output(["/bin/bash", "-c", script], cwd=tmp_path, text=True) == "infra1 "

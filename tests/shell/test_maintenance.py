@@ -256,6 +256,16 @@ def test_only_a_check_before_a_reboot_refuses_at_once_if_it_loses_the_race(start
     assert (status, "Waiting" in output) == (1, waits)
 
 
+@pytest.mark.parametrize(("outage_seconds", "status"), [(0, 0), (100, 1)])
+def test_claim_does_not_expire_while_its_holder_cannot_renew_it(start, outage_seconds, status):
+    script = f"""
+    : > "${{CLAIM_PREFIX}}restart-1.1.1-infra1"
+    t=0; get_uptime_seconds() {{ printf -v "$1" "$t"; }}; sleep() {{ t=$((t + 10)); }}; start_lock_keeper() {{ :; }}
+    etcd_post_json() {{ ((t < 50 || t >= 50 + {outage_seconds})) && etcd_write_json "$@"; }}
+    LOCK_WAIT_SECONDS=200; take_cluster_lock restart"""
+    assert finish(start(script))[0] == status
+
+
 def test_timer_acts_only_when_there_is_enough_to_gain(start):
     """The sizes are in MiB, and the quota is 2048 MiB."""
     expected = {

@@ -149,6 +149,7 @@ def test_host_is_ready_to_reboot_only_if_the_cluster_can_spare_it():
         "state=lost; IGNORED_CHECKS=(members)": "unhealthy",
         "state=lost DOWNTIME=yes": "unhealthy",
         "given is_run_in_progress": "unhealthy",
+        "given is_defragmenting": "unhealthy",
         "stub report_trial_pod 'record_verdict restart failed broken'": "unhealthy",
         "without take_cluster_lock": "locked",
         "without take_cluster_lock; IGNORED_CHECKS=(lock)": "ok",

@@ -112,7 +112,11 @@ def test_change_of_another_store_is_refused_with_a_way_around_the_signature(driv
 def test_rollback_of_a_first_bundle_takes_the_verifier_along(drive):
     first, [install] = drive.load("build")
     drive.install(first, install)
-    # The directory keeps other users from the key, so its mode is no reason to refuse.
-    drive.host.path(f"{layout.state_dir('prod')}/bundle/bundle.conf").chmod(0o660)
-    assert drive.type(f"sudo {layout.APPLY_COMMAND} /mnt/usb/prod-create rollback --yes").returncode == 0
+    state_dir = drive.host.path(layout.state_dir("prod"))
+    (state_dir / "bundle/bundle.conf").chmod(0o660)
+    # The mode of the key is a reason to refuse only if the directory lets other users reach it.
+    for mode, status in ((0o755, REFUSED), (0o700, 0)):
+        state_dir.chmod(mode)
+        result = drive.type(f"sudo {layout.APPLY_COMMAND} /mnt/usb/prod-create rollback --yes")
+        assert (result.returncode, "Signed by" in result.stderr) == (status, status == 0)
     assert not drive.host.path(layout.APPLY_COMMAND).exists()
