@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import hashlib
 import io
+import os
 import random
 import shutil
 import struct
@@ -40,7 +41,9 @@ _NEW_NAMES = (
 
 def read_files(directory: Path) -> Files:
     """Return the files below a directory. A link stands for itself."""
-    paths = (path for path in sorted(directory.rglob("*")) if path.is_symlink() or not path.is_dir())
+    # rglob fails on a link whose target is too long for a path.
+    entries = sorted(Path(parent, name) for parent, dirs, files in os.walk(directory) for name in (*dirs, *files))
+    paths = (path for path in entries if path.is_symlink() or not path.is_dir())
     return {str(path.relative_to(directory)): b"link" if path.is_symlink() else path.read_bytes() for path in paths}
 
 
