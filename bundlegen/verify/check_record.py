@@ -105,10 +105,7 @@ def _compare_records(record: ChangeRecord, expected_record: ChangeRecord) -> Ite
                 expected_host["bundle"],
                 f"does not match {layout.RECORD_JSON} in these fields: {_join_truncated(mismatches)}",
             )
-    mismatches = [
-        f"{path} should be {_format_value(new)}, not {_format_value(old)}"
-        for path, old, new in _diff_json(actual, expected)
-    ]
+    mismatches = [_describe_mismatch(path, old, new) for path, old, new in _diff_json(actual, expected)]
     if mismatches:
         yield VerifyFinding(layout.RECORD_JSON, f"does not match the bundles: {_join_truncated(mismatches)}")
 
@@ -125,9 +122,11 @@ def _diff_json(old: Any, new: Any, path: str = "") -> Iterator[tuple[str, Any, A
         yield path, old, new
 
 
-def _format_value(value: Any) -> str:
-    """Return a short representation of a JSON value for use in a message."""
-    return repr(value)[:80] if isinstance(value, str | int | None) else "a different list or object"
+def _describe_mismatch(path: str, actual: Any, expected: Any) -> str:
+    """Describe a difference between two JSON values. Lists and objects are too long to show."""
+    if isinstance(actual, list | dict) or isinstance(expected, list | dict):
+        return f"{path} differs"
+    return f"{path} should be {expected!r:.80}, not {actual!r:.80}"
 
 
 def _join_truncated(paths: list[str]) -> str:
