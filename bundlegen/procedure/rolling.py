@@ -45,7 +45,7 @@ def list_create_steps(change: Outline) -> Procedure:
         return _assemble(change, steps, new_machines=change.member_hosts)
     connection = do_at(
         "control-planes",
-        "Then connect the API servers.",
+        "Then connect the API servers, if any.",
         kind="copy-credentials",
         copies_client_key=True,
         note="See `bundlegen help control-plane`.",
