@@ -58,7 +58,8 @@ report_forked_change() {
   message="this host has run change ${installed} (ID $(print_installed_change_id)), but change ${CONF[CHANGE]}"
   message+=" (ID ${CONF[CHANGE_ID]}) is from a copy of the PKI store that lacks it"
   hint="The store has forked or is out of date. Get the copy that built the installed change, and build again."
-  hint+=$'\n'"For the steps, import this host's receipts: bundlegen reconcile cluster.yaml receipts"
+  hint+=$'\n'"For the steps, import this host's receipts: bundlegen reconcile cluster.yaml "
+  hint+=${DRIVE_MOUNT_POINT}/$(print_drive_directory_name "${CONF[CHANGE]}")
   hint+=$'\n'"$(print_rollback_hint 'To discard the installed change instead, first run')"
   if [[ ${CONF[SUPERSEDED_NUMBER]} == [1-9]* ]] && ! is_same_setting_installed SUPERSEDED_NUMBER; then
     # The steps of a rebuild have --ignore history, which was meant for the change that this host had then.
