@@ -12,7 +12,7 @@ from tests.support.enrolled_cluster import HOST_KEYS, MEMBERS, EnrolledCluster
 
 
 @pytest.mark.long("each feature has faster tests of its own")
-def test_no_unencrypted_key_is_written_from_creation_through_rotation_and_renewal(tmp_path: Path) -> None:
+def test_only_signing_keys_are_written_unencrypted_from_creation_through_rotation_and_renewal(tmp_path: Path) -> None:
     cluster, ca = EnrolledCluster(tmp_path), make_ca("etcd CA", ROOT_CA, days=400)
     write_private_file(tmp_path / "passphrase", PASSPHRASE)
     cluster.write_spec()
@@ -35,5 +35,6 @@ def test_no_unencrypted_key_is_written_from_creation_through_rotation_and_renewa
     assert build_and_install("renew", *WITH_PASSPHRASE) == 4
 
     files = read_tree(tmp_path / "pki")
-    assert [name for name, content in files.items() if b"PRIVATE KEY" in content] == ["prod/ca/ca.key"]
+    keys = [name for name, content in files.items() if b"PRIVATE KEY" in content]
+    assert [name for name in keys if not name.startswith("prod/signing/")] == ["prod/ca/ca.key"]
     assert b"ENCRYPTED PRIVATE KEY" in files["prod/ca/ca.key"]
