@@ -83,7 +83,8 @@ def assert_recovers(copy: Path, cluster_dir: Path, args: list[str]) -> None:
     change = copy / "out/prod/2-configure"
     published = read_tree(change) if change.exists() else None
     if published is not None:
-        assert run_cli(copy, "verify", "out/prod/2-configure").returncode == 0
+        # Next to the store, verify also rejects an intact change that has been withdrawn.
+        assert run_cli(copy.parent, "verify", str(change)).returncode == 0
     assert call_main([*args, "--quiet"]) == 0
     if args[0] == "build":
         assert published in (None, read_tree(change))

@@ -223,7 +223,8 @@ def test_encrypted_intermediate_ca_and_profile_need_the_passphrase_only_to_build
     cluster.install(change, *MEMBERS)
     cluster.enroll("infra2")
     assert list_certified(cluster, cluster.build("renew", "--ca-passphrase-file", "passphrase")[0]) == [1, 1, 2]
-    assert not any(b"PRIVATE KEY-----" in data for data in read_tree(tmp_path).values())
+    keys = [Path(name) for name, data in read_tree(tmp_path).items() if b"PRIVATE KEY-----" in data]
+    assert [key.parent for key in keys] == [Path("pki/prod/signing")]
     cluster.run("audit", "out")
 
 

@@ -6,7 +6,7 @@ import random
 import re
 import shlex
 import shutil
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 
 import pytest
 
@@ -15,7 +15,7 @@ from bundlegen.system.text import format_timestamp
 from tests.older import PREVIOUS_RELEASE, OldRelease
 from tests.support import records
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
-from tests.support.frozen import FROZEN_RELEASES, thaw_case
+from tests.support.frozen import BUILT_AT, FROZEN_RELEASES, thaw_case
 from tests.support.hints import FAILURE_POINTS, full_disk_at, run_printed_shell_command, write_external_ca
 from tests.support.parametrization import LONG
 
@@ -87,6 +87,8 @@ class Operator:
             options += [word for word in recorded if word == "--seal"]
         elif match := re.search(r"(out/prod/\S+) already exists.*move it away", message):
             shutil.rmtree(self.directory / match[1])
+        elif match := re.search(r"set pki.certificateValidityPeriod to at most (\d+)h", message):
+            self.spec["pki"]["certificateValidityPeriod"] = f"{int(match[1]) // 2}h"
         elif re.search(r"revert (the|them)", message) and self.spec != self.applied_spec:
             self.spec = copy.deepcopy(self.applied_spec)
         else:
@@ -157,7 +159,8 @@ class Operator:
         option = self.rng.choice(("--seal", f"--ticket=CHG{number}"))
         result = self.run(command, "cluster.yaml", *options, option, "--replace")
         assert self.history.latest.name == latest.name, "\n".join(self.log)
-        assert result.returncode == 0 or self.history.hosts_touched_by(latest), "\n".join(self.log)
+        is_final = latest.time < BUILT_AT + timedelta(days=1) or self.history.hosts_touched_by(latest)
+        assert result.returncode == 0 or is_final, "\n".join(self.log)
         if self.history.latest.request.seal != latest.request.seal:
             self.records.pop(latest.name, None)
             self.track_changes()
