@@ -47,11 +47,11 @@ fetch_lock_claims() {
 # Does the same as fetch_lock_claims, through the local member or else any other.
 fetch_lock_claims_anywhere() {
   local member
-  local -a addresses=("${CONF[ADDRESS]}")
+  local -a candidates=("${CONF[ADDRESS]}")
   for member in "${OTHER_MEMBERS[@]}"; do
-    addresses+=("${MEMBER_ADDRESS[${member}]}")
+    candidates+=("${MEMBER_ADDRESS[${member}]}")
   done
-  fetch_lock_claims "${addresses[@]}"
+  fetch_lock_claims "${candidates[@]}"
 }
 
 # Tests whether the fetched claim is that of a reboot which has ended, because the member is part of the quorum again.

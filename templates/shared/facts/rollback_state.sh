@@ -68,10 +68,10 @@ is_runtime_removed_by_rollback() {
 # Prints the command that rolls back the newest change, after a warning if that change has installed the member.
 # Arguments: the words that precede the command.
 print_rollback_hint() {
-  local words=$1 dir
+  local introduction=$1 dir
   capture_first_line dir list_generations
   if grep -q -s -x -F "absent ${POD_MANIFEST}" -- "${dir}/journal"; then
     printf 'A rollback removes this member and moves its data aside, so without a terminal it needs --yes. '
   fi
-  printf '%s: %s rollback' "${words}" "${INSTALLED_COMMAND}"
+  printf '%s: %s rollback' "${introduction}" "${INSTALLED_COMMAND}"
 }

@@ -22,6 +22,7 @@ require_ignorable_check() {
 
 # Discards earlier verdicts, then runs the checks of the current task and records their verdicts without printing them.
 # Arguments: optionally the checks to leave out, separated by spaces.
+# shellcheck disable=SC2120 # only the installer of a member leaves checks out
 run_preflight() {
   local skipped_checks=${1-} name
   if [[ ${CHECKS[${TASK}]} == *' binaries '* ]]; then
