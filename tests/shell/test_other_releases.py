@@ -33,6 +33,8 @@ def test_host_of_a_release_is_renewed_rolled_back_and_uninstalled(host, tmp_path
     site = thaw_site(version, "plain", tmp_path)
     operator = Operator(site, [host])
     host.path("/var/run").symlink_to("/run")
+    # Unlike the earlier releases, 0.11 does not default to kubeadm's etcd.
+    host.set_stub("images", host.read_stub("images") + "registry.k8s.io/etcd:3.6.17-0\n")
     certificate, key = (host.path(f"/etc/kubernetes/pki/etcd/server.{suffix}") for suffix in ("crt", "key"))
     operator.run_bundle("create")
     if (site / "out/prod/2-renew").exists():
