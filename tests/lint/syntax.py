@@ -7,6 +7,7 @@ import hashlib
 import json
 import re
 import subprocess
+from collections import Counter
 from collections.abc import Iterable, Iterator
 from functools import cache
 from pathlib import Path
@@ -91,6 +92,22 @@ def parse_calls(text: str, part: str = "part") -> list[Call]:
             if operator[:1] in b">&" or operator == b"<>":
                 calls.append(Call(part, function, (">", flatten_word(redirection["Word"]))))
     return calls
+
+
+def list_calls_with_too_few_arguments(text: str) -> list[str]:
+    """Return the calls that lack an argument which their function reads without a default."""
+    nodes, source, needed = list(walk(parse_tree(text))), text.encode(), Counter[str]()
+    for function, node in nodes:
+        if node.get("Type") == "ParamExp" and node["Param"]["Value"].isdecimal() and not node.get("Exp"):
+            needed[function] = max(needed[function], int(node["Param"]["Value"]))
+    calls = (node["Args"] for _, node in nodes if node.get("Type") == "CallExpr" and node.get("Args"))
+    texts = (
+        source[words[0]["Pos"] : words[-1]["End"]].decode()
+        for words in calls
+        if len(words) <= needed[flatten_word(words[0])]
+    )
+    # "$@" and arrays can stand for any number of arguments.
+    return [call for call in texts if not re.search(r"\$@|@\]|\{@", call)]
 
 
 @cache

@@ -12,7 +12,7 @@ from bundlegen.bundle import install_script
 from bundlegen.bundle.render import Renderer
 from bundlegen.spec import load
 from bundlegen.system import resources
-from tests.lint.syntax import parse_calls
+from tests.lint.syntax import list_calls_with_too_few_arguments, parse_calls
 from tests.lint.tree import ROOT, check, shell_scripts
 from tests.lint.variables import find_variable_problems
 
@@ -146,6 +146,12 @@ def test_every_function_is_used() -> None:
     functions = re.findall(r"(?m)^(?!do_|check_|hygiene_|MS_)(\w+)\(\) ", code)
     assert functions
     assert [name for name in functions if mentions[name] == 1] == []
+
+
+@pytest.mark.parametrize("name", JOINED)
+def test_every_call_passes_the_arguments_that_its_function_needs(rendered: dict[str, str], name: str) -> None:
+    """In a pipeline or a command substitution, an unbound argument can leave an empty result without ending the run."""
+    assert list_calls_with_too_few_arguments(rendered[name]) == []
 
 
 def test_installer_has_no_unused_or_unassigned_variable() -> None:

@@ -135,6 +135,16 @@ def test_probes_are_lengthened_unless_that_alone_would_change_the_pod(tmp_path):
         assert (render(installed), render(installed.replace("100Mi", "1Gi"))) == (installed, new)
 
 
+def test_comparison_of_pods_ignores_longer_probes_but_no_other_edit(tmp_path):
+    def describe(text):
+        (tmp_path / "etcd.yaml").write_text(text)
+        return run_with_functions(build_install_script(), 'print_comparable_pod "$1"', tmp_path / "etcd.yaml")
+
+    kubeadms = KUBEADM_MANIFESTS[0].read_text()
+    assert describe(kubeadms) == describe(lengthen(kubeadms)) == describe(lengthen(kubeadms, "liveness|startup"))
+    assert describe(kubeadms) != describe(kubeadms.replace("100Mi", "1Gi"))
+
+
 @pytest.mark.long("test_probes_are_lengthened_unless_that_alone_would_change_the_pod covers the decision")
 @pytest.mark.parametrize("mode", ["kubeadm", "rendered"])
 def test_short_probe_of_an_earlier_release_stays_until_the_pod_changes_anyway(host, monkeypatch, mode):

@@ -42,7 +42,7 @@ preview_pod_manifest() {
 # Arguments: manifest file.
 print_pod_without_flags() {
   local manifest=$1
-  normalize_pod_manifest "${manifest}" | lengthen_probes | awk '!/^ *- --/'
+  normalize_pod_manifest "${manifest}" | lengthen_probes 'liveness|startup' | awk '!/^ *- --/'
 }
 
 # Prints a Pod manifest in a form that does not depend on quoting, comments or the order of etcd's flags.

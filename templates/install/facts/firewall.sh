@@ -166,7 +166,7 @@ print_address_bits() {
 # Returns: 1 if they cannot be read.
 print_firewall_rules() {
   case $1 in
-    firewalld) run_with_time_limit 10 firewall-cmd "--zone=$2" --list-all 2> /dev/null ;;
+    firewalld) run_with_time_limit 10 firewall-cmd "--zone=${2-}" --list-all 2> /dev/null ;;
     ufw) run_with_time_limit 10 ufw status verbose 2> /dev/null ;;
     *) return 1 ;;
   esac
