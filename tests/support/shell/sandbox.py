@@ -130,11 +130,14 @@ class Sandbox:
     def execute(
         self, *argv: str, env: Mapping[str, str] | None = None, timeout: float = 400
     ) -> subprocess.CompletedProcess[str]:
-        return subprocess.run(
+        result = subprocess.run(
             self.command(argv), capture_output=True, text=True, errors="replace",
             input=self.codes.choose_input(argv) or "",
             env={**BASE_ENV, **(env or {})}, timeout=timeout, check=False,
         )  # fmt: skip
+        # In a subshell, such an error does not end the run.
+        assert not re.search(r"\.sh: line \d+: .*(unbound variable|bad array subscript)", result.stderr), result.stderr
+        return result
 
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
         """Start a command with the environment of the extraction stub. ``options`` are passed to subprocess.Popen."""
