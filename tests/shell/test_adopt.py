@@ -156,13 +156,17 @@ def test_adopt_normalizes_ca_file_encoding(by_hand):
 
 
 @pytest.mark.long("test_renew.py covers expired certificates")
-def test_uninstall_succeeds_when_original_certificate_has_expired(by_hand):
+@pytest.mark.parametrize("starts_with_installed_copy", [False, True])
+def test_uninstall_succeeds_when_original_certificate_has_expired(by_hand, starts_with_installed_copy):
     """Every member rejects the certificate, so uninstalling the hosts in another order would not help."""
     expired = Payload(members=THREE_MEMBERS, days=-1).files
     for suffix in ("crt", "key"):
         path = f"{PKI}/etcd/healthcheck-client.{suffix}"
         by_hand.path(path).write_bytes(expired[path][1])
     by_hand.ensure_installed(adopt_payload())
+    if starts_with_installed_copy:
+        # Once the original certificate is back, only the bundle has one that can ask for the lock.
+        assert "infra0.run -- uninstall" in by_hand.run(f"{CLUSTER_STATE_DIR}/bundle", "uninstall").stderr
     by_hand.expect_exit(0, adopt_payload(), "uninstall")
 
 

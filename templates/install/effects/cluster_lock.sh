@@ -34,12 +34,7 @@ take_cluster_lock() {
       fi
       # The holder cannot renew its claim either, so this time does not count against it.
       WATCHED_CLAIMS=''
-      # The members may reject the certificates that a rollback is about to replace, so both kinds are tried.
-      if ((${#ORIGINAL_FILES[@]} > 0)) && [[ ${KEY_SOURCE} == host ]]; then
-        KEY_SOURCE=earlier
-      else
-        KEY_SOURCE=host
-      fi
+      KEY_SOURCE=$(print_next_key_source)
     elif [[ -z ${LOCK_HOLDER} ]] || delete_ended_claims; then
       if claim_cluster_lock "${purpose}"; then
         return 0

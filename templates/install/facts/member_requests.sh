@@ -25,6 +25,18 @@ has_bundle_keys() {
   [[ -f ${key_file} && -r ${key_file} ]]
 }
 
+# Prints the KEY_SOURCE to try next if no member answers, because they may reject an expired or replaced certificate.
+# After the last one, it prints `host` again.
+print_next_key_source() {
+  if [[ ${KEY_SOURCE} == host ]] && ((${#ORIGINAL_FILES[@]} > 0)); then
+    printf earlier
+  elif [[ ${KEY_SOURCE} != bundle ]] && has_bundle_keys; then
+    printf bundle
+  else
+    printf host
+  fi
+}
+
 # Sends a read-only request to a member's client port.
 # Arguments: address, method, path, optional JSON body.
 # Globals: sets HTTP_STATUS and HTTP_BODY.

@@ -55,10 +55,10 @@ ask_for_turn() {
   fi
   wait_for_cluster_lock || return 0
   assess_quorum
-  if [[ ${QUORUM_STATE} == unknown ]] && ((${#ORIGINAL_FILES[@]} > 0)); then
-    # The members may reject the certificates that a rollback is about to replace.
-    KEY_SOURCE=earlier assess_quorum
-  fi
+  local KEY_SOURCE=${KEY_SOURCE}
+  while [[ ${QUORUM_STATE} == unknown ]] && KEY_SOURCE=$(print_next_key_source) && [[ ${KEY_SOURCE} != host ]]; do
+    assess_quorum
+  done
   report_quorum_without_member
 }
 

@@ -89,6 +89,10 @@ run_rollback() {
   if ! roll_back_and_discard_journals "$@"; then
     # The verb is "install" when the bundle removes this host's member, which uninstalls it.
     write_receipt "${EXIT_FAILED}" "${VERB/#install/uninstall}-incomplete"
+    if is_installed_copy && [[ ! -e ${HOST_STATE_DIR}/bundle/bundle.conf ]]; then
+      fail "the rollback is incomplete, and has removed the installer" \
+        "Fix the errors above, then run: $(print_bundle_command "${VERB}")"
+    fi
     fail "the rollback is incomplete" "Fix the errors above, then run this command again."
   fi
   choose_installed_command
