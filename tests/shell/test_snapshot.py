@@ -166,7 +166,8 @@ def test_database_of_a_busy_etcd_is_copied_consistently_and_etcd_resumes(host):
         assert host.execute("/bin/bash", "-c", script).returncode == 0
         first, second = read_transactions(host.path("/srv/copy/member/snap/db"))
         assert first - second in (0, 1)
-        host.wait_until(lambda: read_transactions(database)[0] > first)
+        host.wait_until(lambda: read_transactions(database)[0] > first or host.spawned[-1].poll() is not None)
+        assert host.spawned[-1].poll() is None
     finally:
         # nsenter stops itself when its child is stopped.
         host.spawned[-1].send_signal(signal.SIGCONT)

@@ -150,7 +150,9 @@ class Sandbox:
         env = {"PYTHONHOME": sys.base_prefix, "PATH": "/usr/bin:/bin"}
         argv = self.command(["/bin/bash", "-c", 'exec -a "$0" "$@"', name, python, "-BS", *arguments])
         quiet = subprocess.DEVNULL
-        self.spawned.append(subprocess.Popen(argv, env=env, stdin=quiet, stdout=quiet, stderr=quiet))
+        # The kernel hangs up on an orphaned process group that has a suspended member, so this one shares none.
+        process = subprocess.Popen(argv, env=env, stdin=quiet, stdout=quiet, stderr=quiet, start_new_session=True)
+        self.spawned.append(process)
 
     def start_peer(self, name: str, address: str) -> None:
         """Start a fake etcd for another host. Control it with ``set_stub(f"{name}/mode", ...)``."""
