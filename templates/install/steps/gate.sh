@@ -56,7 +56,8 @@ ask_for_turn() {
   wait_for_cluster_lock || return 0
   assess_quorum
   local KEY_SOURCE=${KEY_SOURCE}
-  while [[ ${QUORUM_STATE} == unknown ]] && KEY_SOURCE=$(print_next_key_source) && [[ ${KEY_SOURCE} != host ]]; do
+  while [[ ${QUORUM_STATE} == unknown ]] && KEY_SOURCE=$(print_next_key_source); do
+    [[ ${KEY_SOURCE} == @(earlier|bundle) ]] || break
     assess_quorum
   done
   report_quorum_without_member
