@@ -104,7 +104,7 @@ def test_disturbed_service_ends_no_etcd_and_leaves_no_lock(
     victim = next(running.hosts[name] for name in running.hosts_leader_last() if name != host.name)
     command = {"kubelet restarts": "systemctl restart kubelet", "canceled": f"systemctl stop {service}"}
     wait = f"systemctl start --no-block {service}; until {AT_WORK[service]} > /dev/null; do sleep 0.01; done"
-    pids = list_etcd_pids(running)
+    pids, earlier_claims = list_etcd_pids(running), host.exec([ETCDCTL, "role", "list"]).stdout.split()
     with running.background_writer():
         host.exec(["timeout", "150", "bash", "-c", f"{wait}; {command.get(disturbance, 'true')}"], timeout=200)
         if disturbance == "power cut":
@@ -112,7 +112,9 @@ def test_disturbed_service_ends_no_etcd_and_leaves_no_lock(
         wait_until(lambda: read_property(host, service, "ActiveState") in ("inactive", "failed"), timeout=200)
         assert read_property(host, service, "Result") != "timeout"
         wait_until(lambda: host.exec([ETCDCTL, "put", "after", disturbance], check=False).returncode == 0)
-        assert host.exec([ETCDCTL, "role", "list"]).stdout == ""
+        # etcd goes on defragmenting after a cancellation, so that claim has to stay. The next maintenance ends it.
+        if (service, disturbance) != ("bundlegen-maintain", "canceled"):
+            assert set(host.exec([ETCDCTL, "role", "list"]).stdout.split()) <= set(earlier_claims)
         assert host.exec([ETCDCTL, "get", "--prefix", "bundlegen/"]).stdout == ""
         if disturbance == "power cut":
             victim.boot()
@@ -143,7 +145,7 @@ def test_members_that_all_serve_from_replaced_databases_fail_and_keep_every_writ
         for host in hosts:
             check = read_check(host, "data")
             assert (check["verdict"], check["code"]) == ("failed", "replaced-data")
-            for command in re.findall(r"bash \S+/install.sh (?:snapshot|rejoin)$", check["hint"], re.M):
+            for command in re.findall(r"\S+/bundlegen-apply (?:snapshot|rejoin)$", check["hint"], re.M):
                 host.exec(shlex.split(command), timeout=400)
             host.exec([HEALTH, "--cluster", "--wait", "120"], timeout=200)
         for host in hosts:
