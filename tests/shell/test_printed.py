@@ -69,6 +69,7 @@ def test_inline_commands_succeed(host, tmp_path):
     commands = (
         re.sub("|".join(PLACEHOLDERS), lambda name: PLACEHOLDERS[name[0]], command)
         for command in inline_commands_for("host", *LIVE_HOST_PAGES)
+        if "kube-apiserver" not in command  # This host is no control plane.
     )
     for command in commands:
         run_command(host, command)
