@@ -11,7 +11,7 @@ import pytest
 from bundlegen import layout
 from bundlegen.commands.drive import MOUNT_POINT
 from bundlegen.record.bundle_commands import SIGNED_RUNNER
-from tests.older import OldRelease
+from tests.older import PREVIOUS_RELEASE, RELEASED_ETCD_IMAGE, OldRelease
 from tests.support.builds import make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.enrollment import write_receipt
@@ -229,15 +229,16 @@ def test_new_machine_learns_the_signer_from_its_report_and_then_runs_signed_scri
 
 
 def test_verifier_of_the_latest_release_runs_a_signed_report(host, site, keys, tmp_path):
-    write_spec(site, make_spec_data(1, trust=make_trust(keys), **SANDBOX_FIELDS))
+    etcd = {"imageTag": RELEASED_ETCD_IMAGE.partition(":")[2]}
+    write_spec(site, make_spec_data(1, trust=make_trust(keys), etcd=etcd, **SANDBOX_FIELDS))
     signing = ("--sign-key", str(keys.good))
-    assert OldRelease(tmp_path / "release", "0.10.0").run(["build", "cluster.yaml", *signing], site).returncode == 0
-    shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
+    assert OldRelease(tmp_path / "release").run(["build", "cluster.yaml", *signing], site).returncode == 0
+    host.put(site / "out/prod/create/infra0.run")
     run(host, "sh /media/infra0.run")
     with_verifier, _ = carry(host, site, "report", *signing)
     assert f"Signed by {SIGNER}" in run(host, with_verifier)
     installed = read_report_file(host.path("/media/prod-report/infra0.report.txt")).installed
-    assert (installed.version, installed.has_same_installer) == ("0.10.0", False)
+    assert (installed.version, installed.has_same_installer) == (PREVIOUS_RELEASE, False)
     script = host.path("/media/prod-report/report.run")
     script.write_bytes(script.read_bytes() + b"x")
     run(host, with_verifier, expect=12)
