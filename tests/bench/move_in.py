@@ -25,7 +25,7 @@ from tests.e2e.rig import images
 from tests.e2e.rig.rootfs import rootfs
 from tests.e2e.rig.session import Session, at_once
 from tests.support.e2e.bare_hosts import BINARY_DIR, boot_bare_hosts
-from tests.support.e2e.move import MEMBERS, ROLLBACK_AFTER_SWITCH, Move, describe_site_with_every_feature, enroll
+from tests.support.e2e.move import MEMBERS, ROLLBACK_AFTER_SWITCH, Move, describe_site_with_every_feature
 from tests.support.e2e.old_cluster import OldCluster
 
 DATABASE_MIB = 200
@@ -77,9 +77,9 @@ def main(work: Path, database_mib: int = DATABASE_MIB, runs: int = RUNS) -> None
         old = OldCluster.boot(session, programs, (programs.layer(), rootfs()), directory / "kubectl", 1)
         old.start_with_stacked_etcd()
         move = Move(old, boot_bare_hosts(session, list(MEMBERS.items())), session, directory)
-        options = describe_site_with_every_feature(move, programs)
-        enroll(move)
-        move.build("restore", "--thin", *options)
+        describe_site_with_every_feature(move, programs)
+        move.operator.enroll(*move.hosts)
+        move.build("restore", "--thin")
         move.follow(move.read_commands("## Pre-change checks"))
         prepare_manual_move(move)
         fill = f"head -c {1 << 20} /dev/urandom | {ETCDCTL} put /filler/$number"

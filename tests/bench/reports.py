@@ -13,7 +13,8 @@ from tests.bench import real_host
 from tests.bench.timing import spread, timed
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.move import ETCDCTL
 from tests.support.e2e.running_cluster import HEALTH, install_all
 
@@ -31,7 +32,7 @@ def main(work: Path, runs: int = RUNS) -> None:
     directory = work / "reports"
     directory.mkdir()
     cluster = BuiltCluster.make(directory, "bench", programs.version, pki={"encryptionAlgorithm": "ECDSA-P256"})
-    run_bundlegen(["report", "cluster.yaml"], directory)
+    run_bundlegen(directory, "report", "cluster.yaml")
     with Session() as session:
         hosts = real_host.boot_prepared_hosts(session, programs, cluster)
         install_all(cluster, hosts)

@@ -20,7 +20,7 @@ from tests.e2e.rig import images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.support.builds import write_spec
-from tests.support.e2e.clusters import run_bundlegen
+from tests.support.cli import run_bundlegen
 
 SIZES_MIB = (200, 2048)
 # etcd waits a random time of up to a second before it elects a leader, which matters most for a small database.
@@ -76,7 +76,7 @@ def main(work: Path, *sizes_mib: int) -> None:
         "etcd": {"extraArgs": {"quota-backend-bytes": str(QUOTA)}},
     }
     write_spec(directory, spec)
-    change = directory / json.loads(run_bundlegen(["restore", "cluster.yaml", "--json"], directory).stdout)["folder"]
+    change = directory / json.loads(run_bundlegen(directory, "restore", "cluster.yaml", "--json").stdout)["folder"]
     with Session() as session:
         host = real_host.boot_prepared_host(session, programs)
         for size_mib in sizes_mib or SIZES_MIB:

@@ -17,8 +17,9 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
 from tests.e2e.rig.writer import keys_of
+from tests.support.cli import run_bundlegen
 from tests.support.e2e.changed_files import comparing_files
-from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster, run_bundle
 from tests.support.e2e.running_cluster import CONTROL_PLANES_READY, HEALTH, RunningCluster
 
 pytestmark = pytest.mark.long("tests/shell/test_adopt.py covers adoption with stubs")
@@ -74,7 +75,7 @@ def running(
     hosts = {host.name: host for host in boot(cluster)}
     for name, host in hosts.items():
         directory = cluster.directory / f"files-{name}"
-        run_bundlegen(["extract", str(cluster.bundle(name)), str(directory)], cluster.directory)
+        run_bundlegen(cluster.directory, "extract", str(cluster.bundle(name)), str(directory))
         open_ports(host, (2379, 2380))
         install_manually(host, directory / "files")
     for host in hosts.values():
@@ -95,7 +96,7 @@ def build_adoption(
         for part, path in ca.items():
             shutil.copyfile(path, directory / f"ca-{part}")
             (directory / f"ca-{part}").chmod(0o600)
-        run_bundlegen(["adopt", "cluster.yaml"], directory)
+        run_bundlegen(directory, "adopt", "cluster.yaml")
 
     cluster = make_cluster("adopted", pki={**KEYS, "ca": CA_FILES}, built_by=adopt, etcd=LISTEN | (etcd or {}))
     return cluster.with_change("1-adopt")

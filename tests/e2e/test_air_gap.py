@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, run_bundle, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import GUIDE_ADDRESSES, BuiltCluster, run_bundle
 from tests.support.e2e.running_cluster import assert_clean
 
 pytestmark = pytest.mark.long("test_bare_host.py imports images, and test_control_plane.py unseals keys")
@@ -39,7 +40,7 @@ def hosts(cluster: BuiltCluster, boot: Callable[..., list[Host]]) -> list[Host]:
 @pytest.fixture(scope="module")
 def codes(cluster: BuiltCluster, tmp_path_factory: pytest.TempPathFactory) -> dict[str, str]:
     listing = tmp_path_factory.mktemp("codes") / "codes.txt"
-    run_bundlegen(["unlock-codes", cluster.name, "--file", str(listing)], cluster.directory)
+    run_bundlegen(cluster.directory, "unlock-codes", cluster.name, "--file", str(listing))
     return dict(line.split() for line in listing.read_text().splitlines()[1:])
 
 

@@ -18,7 +18,8 @@ import pytest
 from tests.e2e.rig import etcd_image, images
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster, run_bundle
 from tests.support.e2e.running_cluster import HEALTH
 from tests.support.shell.hints import read_report_file
 
@@ -133,7 +134,7 @@ def test_large_snapshot_matches_the_one_from_etcdctl(large: LargeMember) -> None
 
 
 def test_report_finds_the_position_in_a_wal_of_which_it_reads_only_the_end(large: LargeMember) -> None:
-    run_bundlegen(["report", "cluster.yaml"], large.cluster.directory)
+    run_bundlegen(large.cluster.directory, "report", "cluster.yaml")
     script = large.host.put(large.cluster.change_dir.parent / "report/report.run")
     before = large.read_raft_index()
     large.host.exec(["sh", script, "--", "--output", "/root"], timeout=100)

@@ -14,7 +14,8 @@ import pytest
 
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.image_baking import (
     FIRSTBOOT_DIR,
     FIRSTBOOT_UNIT,
@@ -84,14 +85,14 @@ def test_first_boot_with_another_hosts_bundle_installs_nothing_and_can_be_retrie
 
 
 def test_first_boot_waits_for_the_unlock_code_that_the_printed_step_delivers(golden: BuiltCluster, host: Host) -> None:
-    steps = run_bundlegen(["packer"], golden.directory).stdout
+    steps = run_bundlegen(golden.directory, "packer").stdout
     fetch, deliver, *_, clean_up = re.findall(r"^ +(\S.*unlock-codes\.txt.*)", steps, re.MULTILINE)
     bake_host(host, golden.change_dir / "base.run", wait="300")
     put_firstboot_bundles(host, golden.bundle(0))
     host.path(f"{FIRSTBOOT_DIR}/unlock-code").unlink()
     host.exec(["systemctl", "start", "--no-block", FIRSTBOOT_UNIT])
     wait_until(lambda: f"unlock code in {FIRSTBOOT_DIR}/unlock-code" in read_firstboot_journal(host))
-    run_bundlegen(shlex.split(fetch)[1:], golden.directory)
+    run_bundlegen(golden.directory, *shlex.split(fetch)[1:])
     on_workstation, on_host = re.split(r" \| ssh \S+ ", deliver)
     row = run(["sh", "-ec", f"{on_workstation}; {clean_up}"], cwd=golden.directory).stdout
     host.exec(shlex.split(on_host), stdin=row)

@@ -14,6 +14,7 @@ import pytest
 from tests.e2e.rig import etcd_image
 from tests.e2e.rig.session import at_once
 from tests.e2e.rig.writer import keys_of
+from tests.support.cli import run_bundlegen
 from tests.support.e2e.cancellation import (
     collect_receipts,
     deliver,
@@ -21,7 +22,7 @@ from tests.support.e2e.cancellation import (
     list_stopping_points,
     run_actions,
 )
-from tests.support.e2e.clusters import ClusterHost, run_bundle, run_bundlegen
+from tests.support.e2e.clusters import ClusterHost, run_bundle
 from tests.support.e2e.restore import copy_snapshot_to_hosts, read_all_keys, run_etcdctl, take_snapshot
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, install_all
 
@@ -45,7 +46,7 @@ def run_change(change, hosts):
     deliver(change, hosts)
     *_, actions = list_stopping_points(change)
     run_actions([action.model_copy(update={"command": add_write_back(action.command)}) for action in actions], hosts)
-    run_bundlegen(["reconcile", "cluster.yaml", collect_receipts(change, hosts)], change.directory)
+    run_bundlegen(change.directory, "reconcile", "cluster.yaml", collect_receipts(change, hosts))
 
 
 def add_write_back(command):
@@ -56,7 +57,7 @@ def renew(cluster, hosts):
     change = cluster.renew("--new")
     members = {bundle.stem: hosts[bundle.stem] for bundle in change.change_dir.glob("*.run")}
     at_once([partial(run_bundle, host, change.bundle(name), "--write-back") for name, host in members.items()])
-    run_bundlegen(["reconcile", "cluster.yaml", collect_receipts(change, hosts)], change.directory)
+    run_bundlegen(change.directory, "reconcile", "cluster.yaml", collect_receipts(change, hosts))
     hosts["infra0"].exec([HEALTH, "--cluster", "--wait", "60"])
 
 
@@ -164,7 +165,7 @@ def test_first_change(running, make_cluster, boot, tmp_path, operation):
     command = (
         ["build", "cluster.yaml"] if operation == "create" else ["restore", "cluster.yaml", "--snapshot", str(snapshot)]
     )
-    cluster = make_cluster("first", pki=KEYS, built_by=lambda _, directory: run_bundlegen(command, directory))
+    cluster = make_cluster("first", pki=KEYS, built_by=lambda _, directory: run_bundlegen(directory, *command))
     hosts = {host.name: host for host in boot(cluster)}
     copy_snapshot_to_hosts(hosts, snapshot)
 
@@ -176,6 +177,6 @@ def test_first_change(running, make_cluster, boot, tmp_path, operation):
         deliver(find_change(), hosts)
         run_actions(list(list_stopping_points(find_change()))[point], hosts)
         follow_rollback_plan(find_change(), hosts)
-        run_bundlegen(command, cluster.directory)
+        run_bundlegen(cluster.directory, *command)
     run_change(find_change(), hosts)
     renew(cluster, hosts)

@@ -13,8 +13,9 @@ import pytest
 from bundlegen.record.bundle_commands import SIGNERS_FILE
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.session import Session
+from tests.support.cli import run_bundlegen
 from tests.support.e2e import control_planes
-from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundle, run_bundlegen
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundle
 from tests.support.e2e.control_planes import KubernetesCluster
 from tests.support.e2e.record_commands import read_record_commands, run_as_printed
 from tests.support.e2e.running_cluster import HEALTH
@@ -97,7 +98,7 @@ def test_preflight_rejects_a_host_with_member_files(running: KubernetesCluster) 
 
 def test_sealed_and_signed_renewal_does_not_restart_api_servers(running: KubernetesCluster, key: Path) -> None:
     change = running.cluster.renew("cp0", "cp1", "--sign-key", str(key))
-    run_bundlegen(["unlock-codes", "state", "--file", "codes"], change.directory)
+    run_bundlegen(change.directory, "unlock-codes", "state", "--file", "codes")
     codes, before = (change.directory / "codes").read_text(), running.api_server_pids()
     for host in running.control_planes:
         for name in (f"{host.name}.run", "SHA256SUMS", "SHA256SUMS.sig"):

@@ -11,7 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundle, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundle
 from tests.support.e2e.image_baking import (
     FIRSTBOOT_DIR,
     FIRSTBOOT_UNIT,
@@ -132,7 +133,7 @@ def test_apply_accepts_only_a_signed_intact_and_current_bundle(
 ) -> None:
     run_bundle(host, signed_cluster.bundle(0))
     signed_cluster.edit(etcd={"extraArgs": {"snapshot-count": "20000"}})
-    run_bundlegen(["build", "cluster.yaml", "--sign-key", str(keys / "good")], signed_cluster.directory)
+    run_bundlegen(signed_cluster.directory, "build", "cluster.yaml", "--sign-key", str(keys / "good"))
     change = signed_cluster.with_change("2-configure")
     copy_change_files(host, change, USB_DIR)
     apply = [APPLY, f"{USB_DIR}/infra0.run"]

@@ -54,9 +54,9 @@ def reinstall(site: DiagnosedSite, name: str) -> None:
 
 def keep_first_member(site: DiagnosedSite) -> None:
     site.edit(hosts=site.spec["hosts"][:1])
-    change = site.build("build cluster.yaml")
+    change = site.build()
     for name in ("db2", "db3", "db1", "cp1"):
-        site.run_bundle(name, change)
+        site.apply_change(name, change)
     site.remove_machine("db2")
     site.remove_machine("db3")
 
@@ -75,9 +75,9 @@ def move(site: DiagnosedSite, *names: str) -> None:
 def expiring(site: DiagnosedSite, command: str, *arguments: str) -> Iterator[None]:
     """Install certificates that expire soon. Then, in the block, let them expire and restart the members."""
     expiry = int(time.time()) + SECONDS_TO_EXPIRY
-    change = site.build(f"{command} --new --source-date", SOURCE_DATE_EPOCH=str(expiry - 48 * 3600))
-    at_once([partial(site.run_bundle, name, change, *arguments) for name in MEMBERS])
-    site.run_bundle("cp1", change)
+    change = site.build(*command.split(), "--new", "--source-date", SOURCE_DATE_EPOCH=str(expiry - 48 * 3600))
+    at_once([partial(site.apply_change, name, change, *arguments) for name in MEMBERS])
+    site.apply_change("cp1", change)
     time.sleep(max(0, expiry + 2 - time.time()))
     site.on_members(f"{STOP_ETCD}; systemctl start kubelet")
     yield
@@ -100,8 +100,8 @@ def test_new_machine_lost_as_a_learner(intact_sites, session, binaries, tmp_path
     with site.recovering("repair", "--lost db4"):
         site.edit(hosts=[*members, {"name": "db4", "address": address}])
         enrollment.write_enrollment(tmp_path, "db4", enrollment.generate_keys("db4"), cluster="shop")
-        site.type("bundlegen enroll cluster.yaml db4.enroll.json")
-        site.build("build cluster.yaml")
+        site.run("enroll", "db4.enroll.json")
+        site.build()
         site.on("db1", f"{ETCDCTL} member add db4 --learner --peer-urls https://{address}:2380")
         site.edit(hosts=members)
     assert address not in site.on("db1", f"{ETCDCTL} member list")
@@ -182,8 +182,8 @@ def test_cloned_member(site):
 def test_change_ran_on_one_host_and_was_interrupted_on_another(site):
     with site.recovering("repair"):
         site.edit(etcd={"extraArgs": {"quota-backend-bytes": str(64 << 20)}})
-        change = site.build("build cluster.yaml")
-        site.run_bundle("db1", change)
+        change = site.build()
+        site.apply_change("db1", change)
         site.copy_change("db2", change)
         run = fault_injection.run_with_fault(site.machines["db2"], ["sh", "/root/db2.run"], "etcd.yaml", kill_installer)
         assert run.fault_injected, run.output
@@ -193,10 +193,10 @@ def test_change_ran_on_one_host_and_was_interrupted_on_another(site):
 def test_full_database(site):
     with site.recovering("repair"):
         site.edit(etcd={"extraArgs": {"quota-backend-bytes": str(64 << 20)}})
-        change = site.build("build cluster.yaml")
+        change = site.build()
         for name in MEMBERS:
             if (site.directory / f"out/shop/{change}/{name}.run").exists():
-                site.run_bundle(name, change)
+                site.apply_change(name, change)
         fill = f"for _ in $(seq 100); do head -c 1000000 /dev/urandom | base64 | {ETCDCTL} put large || exit 0; done"
         assert "database space exceeded" in site.on("db1", fill)
 
@@ -207,14 +207,14 @@ def test_restore_built_before_the_new_machines_enrolled(site):
         at_once([partial(site.wipe, name) for name in ("db2", "db3")])
         site.on("db1", f"rm -f early.db; bash {STATE_DIR}/bundle/install.sh snapshot --output /root/early.db")
         shutil.copy(site.machines["db1"].path("/root/early.db"), site.directory)
-        change = site.build("restore cluster.yaml --snapshot early.db --thin")
-        site.run_bundle("db1", change, "stop")
-        site.run_bundle("db1", change)
+        change = site.build("restore", "--snapshot", "early.db", "--thin")
+        site.apply_change("db1", change, "stop")
+        site.apply_change("db1", change)
 
 
 @long
 def test_certificates_expired_while_the_ca_was_renewed_for_the_same_key(site):
-    with site.recovering("repair"), expiring(site, "renew cluster.yaml"):
+    with site.recovering("repair"), expiring(site, "renew"):
         site.renew_ca()
 
 
@@ -222,7 +222,7 @@ def test_certificates_expired_while_the_ca_was_renewed_for_the_same_key(site):
 def test_ca_expired(site):
     with site.recovering("repair", by_hand=lambda _: site.renew_ca()):
         site.renew_ca(days=(SECONDS_TO_EXPIRY + 5) / 86400)
-        with expiring(site, "rotate-ca cluster.yaml --now", "--accept-downtime"):
+        with expiring(site, "rotate-ca --now", "--accept-downtime"):
             time.sleep(5)
 
 
@@ -230,7 +230,7 @@ def test_ca_expired(site):
 def test_store_outdated(site):
     backup = shutil.copytree(site.directory / "pki", site.directory / "backup")
     with site.recovering("repair"):
-        site.run_bundle("db1", site.build("renew cluster.yaml db1 --new"))
+        site.apply_change("db1", site.build("renew", "db1", "--new"))
         shutil.rmtree(site.directory / "pki")
         backup.rename(site.directory / "pki")
 
@@ -277,5 +277,5 @@ def test_only_member_serves_from_a_replaced_database(site):
         site.on("db1", "cd /var/lib/etcd/member/snap && cp -p db db.copy && mv db.copy db")
         lengthen_raft_log(site.session, site.machines["db1"], f"https://{site.machines['db1'].address}:2379")
         site.on("db1", f"{ETCDCTL} put late-write kept")
-        site.follow(site.diagnose())
+        site.follow_diagnosis(site.diagnose())
     assert site.on("db1", f"{ETCDCTL} get late-write --print-value-only").strip() == "kept"

@@ -91,7 +91,7 @@ def recover(site: DiagnosedSite) -> list[dict[str, Any]]:
     """Diagnose and follow the steps until there are none. Return the diagnoses."""
     diagnoses, lost = [], set()
     for _ in range(MAX_DIAGNOSES):
-        diagnosis = site.diagnose(" ".join(f"--lost {name}" for name in lost), keeps_earlier=True)
+        diagnosis = site.diagnose(*(f"--lost={name}" for name in lost), keeps_earlier=True)
         diagnoses.append(diagnosis)
         print(diagnosis["outcome"], diagnosis["claim"], diagnosis["loss"])
         if diagnosis["outcome"] in ("healthy", "no-data") or diagnosis["findings"][-1]["kind"] == "no-plan":
@@ -102,7 +102,7 @@ def recover(site: DiagnosedSite) -> list[dict[str, Any]]:
         steps = [step for step in steps if step["host"] in (None, *site.machines) or diagnosis["claim"]]
         done: set[str] = set()
         try:
-            site.follow({**diagnosis, "steps": steps}, lambda step, done=done: do_by_hand(site, step, done))
+            site.follow_diagnosis({**diagnosis, "steps": steps}, lambda step, done=done: do_by_hand(site, step, done))
         except AssertionError as error:
             # "If a result differs, write new reports."
             print(f"a step has failed: {error}")
@@ -201,7 +201,7 @@ def test_writes_of_a_member_that_a_reverted_majority_has_overtaken_can_be_saved(
     (snapshot,) = re.findall(r"Snapshot: (\S+)", site.on("db1", command))
     diagnosis = site.diagnose("--accept-loss")
     assert diagnosis["claim"]["loss"] == "unknown"
-    site.follow(diagnosis)
+    site.follow_diagnosis(diagnosis)
     assert site.on("db1", f"{ETCDCTL} get only-on-db1") == ""
     site.on("db1", f"grep -q only-on-db1 {snapshot}")
     site.assert_clean()
@@ -210,7 +210,7 @@ def test_writes_of_a_member_that_a_reverted_majority_has_overtaken_can_be_saved(
 
 def test_member_whose_certificate_directory_was_replaced_is_restarted(site):
     site.on("db1", "cd /etc/kubernetes/pki && cp -a etcd new && rm -r etcd && mv new etcd")
-    remedy = site.diagnose("")["steps"][0]["description"]
+    remedy = site.diagnose()["steps"][0]["description"]
     stop, start = re.findall(r'(?:Stop etcd|Then run): ([^;"]+)', remedy)
     site.on("db1", f"{stop} && {start} && /usr/local/sbin/bundlegen-health --cluster --wait 120")
     site.assert_clean()

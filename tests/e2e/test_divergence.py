@@ -5,15 +5,15 @@ from __future__ import annotations
 import json
 import re
 import shlex
-import shutil
 from functools import partial
 
 import pytest
 
 from tests.e2e.rig.session import at_once
 from tests.support.builds import run_cli_in_process
+from tests.support.cli import run_bundlegen
 from tests.support.e2e.cancellation import collect_receipts
-from tests.support.e2e.clusters import copy_bundle_to_host, run_bundlegen
+from tests.support.e2e.clusters import copy_bundle_to_host
 from tests.support.e2e.restore import (
     PREFLIGHT_FAILED,
     copy_snapshot_to_hosts,
@@ -22,6 +22,7 @@ from tests.support.e2e.restore import (
     take_snapshot,
 )
 from tests.support.e2e.running_cluster import HEALTH, assert_clean, install_all, wait_until
+from tests.support.operator import Operator
 
 pytestmark = pytest.mark.long("shell/test_restore_interleavings.py and shell/test_divergence.py cover the decisions")
 
@@ -56,7 +57,7 @@ def test_restore_whose_data_was_deleted_is_refused_before_the_downtime_and_a_new
         refused = running.run(change, "infra0", verb, expect=PREFLIGHT_FAILED)
     assert running.pids() == pids
     run_cli_in_process(change.directory, "reconcile", "cluster.yaml", collect_receipts(change, running.hosts))
-    withdrawal = run_bundlegen(shlex.split(re.search(r"bundlegen (withdraw .*)", refused.stderr)[1]), change.directory)
+    withdrawal = run_bundlegen(change.directory, *shlex.split(re.search(r"bundlegen (withdraw .*)", refused.stderr)[1]))
     assert "bundlegen restore cluster.yaml --snapshot FILE" in withdrawal.stdout
     change = change.restore(snapshot)
     run_everywhere(running, change, "stop")
@@ -93,24 +94,19 @@ def test_member_with_another_history_is_stopped_and_diagnose_leads_back(run_thre
     assert late.exec([HEALTH, "--wait", "20"], check=False).returncode == UNHEALTHY
     assert late.exec(["pgrep", "-x", "etcd"], check=False).returncode == 1
 
-    run_bundlegen(["report", "cluster.yaml"], change.directory)
-    for name, host in running.hosts.items():
-        script = host.put(change.directory / "out/split/report/report.run")
-        host.exec(["sh", "-c", f"mkdir /root/report && sh {script} -- --output /root/report"])
-        shutil.copytree(host.path("/root/report"), change.directory / "reports" / name)
-    diagnose = partial(run_cli_in_process, change.directory, "diagnose", "cluster.yaml", "reports", "--json")
-    undecided = json.loads(diagnose().stdout)
+    operator = Operator(change.directory, running.hosts.values(), change.name)
+    undecided = operator.diagnose()
     assert undecided["outcome"] == "needs-input", undecided
     # The question depends on which side has the longer log.
     option = re.search(r"run diagnose again with (--accept-loss|--lost infra2)", json.dumps(undecided))[1]
-    for step in json.loads(diagnose(*option.split()).stdout)["steps"]:
+    for step in operator.diagnose(*option.split())["steps"]:
         print(step["address"], step["command"])
         if step["address"] == "10.0.0.8":
             for file in step["copy"]:
                 late.put(change.directory / file)
             late.exec(["bash", "-c", step["command"]], timeout=400, cwd="/root")
         elif step["command"].startswith(("bundlegen report", "bundlegen replace")):
-            run_bundlegen(shlex.split(step["command"])[1:], change.directory)
+            operator.type(step["command"])
     late.exec([HEALTH, "--cluster", "--wait", "60"])
     keys = [read_all_keys(running, index) for index in range(3)]
     assert keys == [keys[0]] * 3

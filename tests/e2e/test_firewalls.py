@@ -1,20 +1,20 @@
 """Hosts whose real firewalld or ufw blocks one of etcd's ports or both, in either direction."""
 
+import json
 import re
-import shutil
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
 from tests.e2e.rig.hardening import Hardening
-from tests.e2e.rig.host import Host
-from tests.support.builds import run_cli_in_process
-from tests.support.e2e.clusters import BuiltCluster, ClusterHost, etcdctl, run_bundle, run_bundlegen
+from tests.support.e2e.clusters import ClusterHost, etcdctl, run_bundle
 from tests.support.e2e.package_layers import make_package_layer
 from tests.support.e2e.record_commands import read_record_commands, type_on_host
 from tests.support.e2e.running_cluster import HEALTH
 from tests.support.e2e.site_preparation import has_received_snapshot
+from tests.support.operator import Operator
 
 pytestmark = pytest.mark.long("needs the packages of both firewalls; shell/test_firewall_tables.py has the decisions")
 
@@ -31,6 +31,7 @@ OPEN_ONLY = {
     "ufw": "ufw delete allow {closed}/tcp; ufw allow {opened}/tcp",
 }
 CLOSE_PEER_PORT = {"firewalld": "firewall-cmd --remove-port=2380/tcp", "ufw": "ufw delete allow 2380/tcp"}
+OPENING_COMMAND = {"firewalld": "firewall-cmd --permanent", "ufw": "ufw allow"}
 UNREACHED = "no other member has connected to this one"
 
 
@@ -43,16 +44,9 @@ def follow_remedy(host, output):
     host.exec(["bash", "-ec", re.findall(r"To admit every source in .*?, run: (.*)", output)[-1]], as_operator=True)
 
 
-def diagnose(cluster, hosts):
-    run_bundlegen(["report", "cluster.yaml"], cluster.directory)
-    for host in hosts:
-        script = host.put(cluster.directory / f"out/{cluster.name}/report/report.run")
-        host.exec(["sh", "-c", f"mkdir -p /root/report && sh {script} -- --output /root/report"])
-        shutil.copytree(host.path("/root/report"), cluster.directory / "reports", dirs_exist_ok=True)
-    output = run_cli_in_process(cluster.directory, "diagnose", "cluster.yaml", "reports").stdout
-    shutil.rmtree(cluster.directory / "reports")
-    print(output)
-    return output
+def assert_diagnosis_names_the_firewall(firewall, cluster, hosts):
+    diagnosis = Operator(cluster.directory, hosts, cluster.name).diagnose()
+    assert OPENING_COMMAND[firewall] in json.dumps(diagnosis), diagnosis
 
 
 @contextmanager
@@ -92,25 +86,14 @@ def count_members(session, cluster, host):
     )
 
 
-@dataclass
-class Site:
-    """Four hosts, of which the last two have a firewall. Each test continues with the change of the previous one."""
-
-    firewall: str
-    change: BuiltCluster
-    hosts: list[Host]
-
-    @property
-    def command(self):
-        return {"firewalld": "firewall-cmd --permanent", "ufw": "ufw allow"}[self.firewall]
-
-
 @pytest.fixture(scope="module", params=ENABLE)
 def site(request, make_cluster, boot):
+    """Four hosts, of which the last two have a firewall. Each test continues with the change of the previous one."""
     cluster = make_cluster("closed", pki={"encryptionAlgorithm": "ECDSA-P256"})
     layer = make_package_layer("firewalls", "firewalld,ufw", ("firewalld", "ufw", "default/ufw"))
     machines = replace(cluster, hosts=(*cluster.hosts, ClusterHost("infra3", "10.0.0.9")))
-    return Site(request.param, cluster, boot(machines, over=[layer], hardening=Hardening(has_firewall=False)))
+    hosts = boot(machines, over=[layer], hardening=Hardening(has_firewall=False))
+    return SimpleNamespace(firewall=request.param, change=cluster, hosts=hosts)
 
 
 def test_new_cluster_does_not_call_an_unreached_member_healthy(site):
@@ -128,7 +111,7 @@ def test_new_cluster_does_not_call_an_unreached_member_healthy(site):
     assert "all members answer" not in created.stdout + created.stderr
     health = closed.sudo([HEALTH], check=False)
     assert (health.returncode, UNREACHED in health.stdout) == (UNHEALTHY, True)
-    assert site.command in diagnose(site.change, members)
+    assert_diagnosis_names_the_firewall(site.firewall, site.change, members)
     follow_remedy(closed, health.stdout)
     with blocked(closed, "input", "2379"):
         assert_verification_names_the_client_port(closed, site)
@@ -150,7 +133,7 @@ def test_joining_member_that_nobody_reaches_gets_no_vote_until_the_remedy(site, 
     failed = run_bundle(closed, bundle, "--wait", "30", expect=FAILED)
     assert f"error: {UNREACHED}" in failed.stderr
     assert count_members(session, site.change, site.hosts[0]) == voters
-    assert site.command in diagnose(site.change, site.hosts[: voters + 1])
+    assert_diagnosis_names_the_firewall(site.firewall, site.change, site.hosts[: voters + 1])
 
     assert_preflight_names_each_closed_port(closed, site.change, site.firewall)
     follow_remedy(closed, failed.stderr)

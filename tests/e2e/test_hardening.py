@@ -15,7 +15,7 @@ from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.support.e2e.bare_hosts import bare_layers, release_spec_fields
-from tests.support.e2e.clusters import BuiltCluster, run_bundle, run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster, run_bundle
 from tests.support.e2e.image_baking import assert_is_member, bake_host, power_cycle, put_firstboot_bundles
 from tests.support.e2e.restore import copy_snapshot_to_hosts, read_all_keys, run_etcdctl, take_snapshot
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, install_all
@@ -26,6 +26,7 @@ from tests.support.hardening_rules import (
     find_failed_rules,
     read_documented_results,
 )
+from tests.support.operator import Operator
 
 pytestmark = pytest.mark.long("test_cis_profile.py in tests/unit and tests/shell cover the settings and the installer")
 
@@ -98,13 +99,9 @@ def test_new_host_with_carried_binaries_and_its_own_keys_passes_every_rule(
     cluster = make_cluster("combined", addresses=["10.0.0.9"], built_by=lambda *_: None, **fields)
     (host,) = session.boot([HostSpec("combined", ("10.0.0.9/24",))], bare_layers())
     try:
-        run_bundlegen(["enroll", "cluster.yaml"], cluster.directory)
-        (script,) = cluster.directory.glob("out/*/*/enroll.run")
-        assert "not ready" not in run_bundle(host, script, "--output", "/root").stderr
-        enrollment = tmp_path / "infra0.enroll.json"
-        enrollment.write_text(host.read(f"/root/{enrollment.name}"))
-        run_bundlegen(["enroll", "cluster.yaml", str(enrollment)], cluster.directory)
-        run_bundlegen(["build", "cluster.yaml"], cluster.directory)
+        operator = Operator(cluster.directory, [host], cluster.name)
+        assert "not ready" not in operator.enroll(host.name)[host.name].stderr
+        operator.build()
         run_bundle(host, cluster.bundle(0))
         assert_compliant_and_healthy(host)
         assert_kube_bench_agrees_with_the_manual(host)

@@ -14,7 +14,8 @@ from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import Tree, difference
 from tests.e2e.rig.writer import Writer, keys_of
 from tests.older import PREVIOUS_RELEASE, OldRelease
-from tests.support.e2e.clusters import USB_DIR, BuiltCluster, etcdctl, run_bundle, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, etcdctl, run_bundle
 from tests.support.e2e.record_commands import read_record_commands, run_as_printed
 from tests.support.e2e.running_cluster import install_all
 
@@ -128,5 +129,5 @@ def test_reconcile_imports_receipts_of_both_versions(inherited: Inherited, tmp_p
             (change / f"{name}-{path.name}").write_bytes(path.read_bytes())
     for cluster in (inherited.first, inherited.change):
         receipts = tmp_path / cluster.change_name
-        result = run_bundlegen(["reconcile", str(cluster.change_dir), str(receipts), "--pki", "pki"], cluster.directory)
+        result = run_bundlegen(cluster.directory, "reconcile", str(cluster.change_dir), str(receipts), "--pki", "pki")
         assert f"3 of 3 hosts have run change {cluster.change_name} of inherited." in result.stdout

@@ -11,9 +11,10 @@ from cryptography import x509
 
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.session import Session
+from tests.support.cli import run_bundlegen
 from tests.support.company_pki import PASSPHRASE, ROOT_CA, WITH_PASSPHRASE, make_ca, write_pkcs12, write_private_file
 from tests.support.e2e import control_planes
-from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.running_cluster import HEALTH
 
 pytestmark = pytest.mark.long("tests/integration/test_intermediate_ca.py covers the builds")
@@ -31,7 +32,7 @@ RENEWED_CA = make_ca("etcd CA", ROOT_CA, key=CA.key, extensions=CONSTRAINTS)
 def build_under_intermediate(arguments: Sequence[str], directory: Path) -> None:
     write_pkcs12(directory / "ca.pfx", CA)
     write_private_file(directory / "passphrase", PASSPHRASE)
-    run_bundlegen([*arguments, *WITH_PASSPHRASE], directory)
+    run_bundlegen(directory, *arguments, *WITH_PASSPHRASE)
 
 
 def test_create_kubeadm_init_renew_and_health_succeed(

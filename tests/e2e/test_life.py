@@ -18,13 +18,13 @@ import pytest
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import Report, Writer, keys_of
+from tests.support.cli import run_bundlegen
 from tests.support.e2e.clusters import (
     BuiltCluster,
     ClusterHost,
     copy_bundle_to_host,
     etcdctl,
     run_bundle,
-    run_bundlegen,
 )
 from tests.support.e2e.fault_recovery import INJECTED_FAULTS, InjectedFault, kill_installer, run_bundle_with_faults
 from tests.support.e2e.running_cluster import HEALTH, assert_clean
@@ -184,7 +184,7 @@ def test_two_dead_members_must_be_removed_and_added_again(pool: HostPool) -> Non
         refused = run_bundle(pool.hosts["infra3"], early.bundle("infra3"), expect=PREFLIGHT_FAILED)
         assert "infra4 (10.0.0.10) does not respond" in refused.stderr
         assert "bundlegen diagnose" in refused.stderr
-        run_bundlegen(["withdraw", "cluster.yaml"], pool.cluster.directory)
+        run_bundlegen(pool.cluster.directory, "withdraw", "cluster.yaml")
         pool.set_spec_hosts({name: ADDRESSES[name] for name in remaining})
         pool.cluster = pool.cluster.build_next("--by", "infra0")
         pool.run_with_faults("infra0", kill_installer)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 import time
 from collections.abc import Callable
@@ -18,26 +17,18 @@ from tests.support.e2e.running_cluster import RunningCluster, assert_clean
 def test_steps_replace_the_ca_with_only_the_codes_that_they_name(run_three: Callable[..., RunningCluster]) -> None:
     running = run_three("shop")
     directory = running.cluster.directory
-    site = DiagnosedSite(directory, running.session, dict(running.hosts), ca=None)
-
-    def diagnose() -> dict:
-        site.type("bundlegen report cluster.yaml && rm -rf reports")
-        for name, host in running.hosts.items():
-            host.put(directory / "out/shop/report/report.run")
-            site.on(name, "rm -rf /root/report; mkdir /root/report && sh report.run -- --output /root/report")
-            shutil.copytree(host.path("/root/report"), directory / "reports" / name)
-        return json.loads(site.type("bundlegen diagnose cluster.yaml reports --json", (0, 6)))
+    site = DiagnosedSite(directory, running.session, running.hosts.values(), ca=None)
 
     with running.background_writer() as writer:
         time.sleep(1)
         shutil.rmtree(directory / "pki")
-        diagnosis = diagnose()
+        diagnosis = site.diagnose()
         assert (diagnosis["outcome"], diagnosis["loss"]) == ("recoverable", None), diagnosis
-        site.follow(diagnosis)
+        site.follow_diagnosis(diagnosis)
         keys_of(running.hosts["infra0"], running.credentials)
         writer.endpoints(running.cluster.endpoints.split(","))
     print(writer.report)
     assert (writer.report.acknowledged > 0, writer.report.lost) == (True, [])
-    assert diagnose()["outcome"] == "healthy"
+    assert site.diagnose()["outcome"] == "healthy"
     assert "unlock" not in site.type("bundlegen renew cluster.yaml")
     assert_clean(running.hosts.values())

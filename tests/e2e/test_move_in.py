@@ -28,7 +28,6 @@ from tests.support.e2e.move import (
     SECRET,
     Move,
     describe_site_with_every_feature,
-    enroll,
 )
 from tests.support.e2e.old_cluster import ENCRYPTION_SETTINGS, HARDENED_SETTINGS, OldCluster
 from tests.support.e2e.playbook import connect_ansible, run_playbook_with_pause
@@ -127,9 +126,9 @@ def test_cluster_moves_from_a_systemd_service_to_a_site_with_every_feature(
     old.start_with_etcd_service()
     move = Move(old, boot_bare_hosts(session, list(MEMBERS.items())), session, tmp_path, service_host="cp0")
     move.kubectl(f'create secret generic kept --from-literal key="{SECRET}"')
-    secrets = describe_site_with_every_feature(move, binaries)
-    enroll(move)
-    move.build("restore", "--thin", *secrets)
+    describe_site_with_every_feature(move, binaries)
+    move.operator.enroll(*move.hosts)
+    move.build("restore", "--thin")
     move.follow(move.read_commands("## Pre-change checks"))
     with move.writing():
         move.follow(move.read_commands("## Rehearsal"))
@@ -139,7 +138,7 @@ def test_cluster_moves_from_a_systemd_service_to_a_site_with_every_feature(
     move.assert_members_are_in_use("rebooted")
     move.assert_kubeadm_sees_external_etcd()
 
-    move.build("renew", *secrets)
+    move.build("renew")
     move.follow(move.read_commands("## Pre-change checks"))
     with move.writing():
         move.follow(move.read_commands("## Implementation plan"))
@@ -147,7 +146,7 @@ def test_cluster_moves_from_a_systemd_service_to_a_site_with_every_feature(
         host.exec([HEALTH, "--report", "/root/report.txt"], timeout=300)
         shutil.copyfile(host.path("/root/report.txt"), tmp_path / f"{name}.report.txt")
     reports = [f"{name}.report.txt" for name in move.hosts]
-    assert json.loads(move.bundlegen("diagnose", "cluster.yaml", *reports, "--json", *secrets))["outcome"] == "healthy"
+    assert json.loads(move.operator.run("diagnose", *reports, "--json").stdout)["outcome"] == "healthy"
 
 
 def test_playbook_moves_a_hardened_and_edited_control_plane_after_the_remedies_of_its_preflight(
@@ -158,18 +157,16 @@ def test_playbook_moves_a_hardened_and_edited_control_plane_after_the_remedies_o
     old.start_hardened()
     move = Move(old, _boot_members(session, (python_layer(), *bare_layers())), session, tmp_path)
     move.kubectl(f'create secret generic kept --from-literal key="{SECRET}"')
-    secrets = describe_site_with_every_feature(move, binaries, HARDENED_SETTINGS)
-    enroll(move)
-    move.build("restore", "--thin", *secrets)
+    describe_site_with_every_feature(move, binaries, HARDENED_SETTINGS)
+    move.operator.enroll(*move.hosts)
+    move.build("restore", "--thin")
 
     refusal = move.refuse("cp0", "preflight")
     print(refusal)
     assert set(re.findall(r"failed +(\S+) ", refusal)) == {"static-pods", "etcd-settings"}
     old.on("cp0", re.findall(r"restart the Pod: (.*)", refusal)[0])
-    spec = yaml.safe_load((tmp_path / "cluster.yaml").read_text())
-    spec["etcd"] = {"extraArgs": yaml.safe_load(re.findall(r"affect clients: (.*)", refusal)[0].join("{}"))}
-    (tmp_path / "cluster.yaml").write_text(yaml.safe_dump(spec))
-    move.build("restore", "--amend", "1-restore", "--thin", *secrets)
+    move.operator.edit(etcd={"extraArgs": yaml.safe_load(re.findall(r"affect clients: (.*)", refusal)[0].join("{}"))})
+    move.build("restore", "--amend", "1-restore", "--thin")
 
     def assert_only_the_switch_is_left(output: str) -> None:
         assert "SHA-256: " in output, "the operator sees the output of the steps"
@@ -182,7 +179,7 @@ def test_playbook_moves_a_hardened_and_edited_control_plane_after_the_remedies_o
     with move.writing():
         run_playbook_with_pause(session, tmp_path, "-e", variables, during_pause=assert_only_the_switch_is_left)
     move.assert_members_are_in_use("switched")
-    move.bundlegen("reconcile", "out/moved", "receipts/moved", "--pki", "pki")
+    move.operator.type("bundlegen reconcile out/moved receipts/moved --pki pki")
 
 
 def test_new_control_plane_joins_a_moved_cluster_without_a_stacked_etcd(

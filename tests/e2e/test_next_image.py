@@ -13,7 +13,6 @@ import re
 import shlex
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
 from pathlib import Path
 
 import pytest
@@ -24,9 +23,9 @@ from tests.e2e.rig.commands import SYSTEM_PATH, run
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.writer import Writer, keys_of
-from tests.support.builds import make_environment, run_cli
+from tests.support.cli import run_bundlegen
 from tests.support.e2e.bare_hosts import bare_layers, release_spec_fields
-from tests.support.e2e.clusters import USB_DIR, BuiltCluster, etcdctl, run_bundle, run_bundlegen
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster, etcdctl
 from tests.support.e2e.host_keys import HOST_KEYS, only_write_spec
 from tests.support.e2e.image_baking import (
     FIRSTBOOT_CONF_PATH,
@@ -38,6 +37,7 @@ from tests.support.e2e.packer_builds import BUILDER_ADDRESS, boot_ssh_builder, g
 from tests.support.e2e.running_cluster import wait_until
 from tests.support.e2e.site_preparation import prepare_site
 from tests.support.manual import inline_commands_for, read_code_blocks
+from tests.support.operator import Operator
 from tests.support.packer_templates import require_current_packer
 
 pytestmark = pytest.mark.long("takes minutes; test_replace.py and tests/shell/test_firstboot.py cover its parts")
@@ -59,45 +59,38 @@ echo '{DISK} /var/lib/etcd none bind,nofail 0 0' >> /etc/fstab
 SLOW_OPERATOR_HOST, LATE_DISK_HOST = "infra0", "infra1"
 
 
-@dataclass
-class Site:
-    """A cluster whose members are clones.
+class ImageOperator(Operator):
+    """The operator of a cluster whose members are clones.
 
     Attributes:
-        env: The operator's environment, which names the signing key.
         steps: The commands that ``packer`` has printed for the current image.
     """
 
-    cluster: BuiltCluster
-    session: Session
-    layers: Sequence[Path]
-    env: dict[str, str]
-    has_host_keys: bool
-    hosts: dict[str, Host] = field(default_factory=dict)
-    steps: list[str] = field(default_factory=list)
+    machines: dict[str, Host]
+
+    def __init__(self, built: BuiltCluster, session: Session, layers: Sequence[Path], **variables: str) -> None:
+        super().__init__(built.directory, cluster=built.name)
+        self.built, self.session, self.layers, self.variables = built, session, layers, variables
+        self.has_host_keys = self.spec["pki"].get("keys") == "host"
+        self.steps: list[str] = []
 
     def find_step(self, text: str) -> str:
         [command] = (command for command in self.steps if text in command)
         return command
 
-    def run_bundlegen(self, command: str) -> str:
-        result = run_cli(self.cluster.directory, *shlex.split(command)[1:], env=self.env)
-        assert result.returncode == 0, result.stderr
-        return result.stdout
-
     def run_on_host(self, name: str, command: str) -> None:
-        result = self.hosts[name].exec(["bash", "-ec", command], timeout=600, check=False)
-        assert result.returncode == 0, result.stdout + result.stderr + read_firstboot_journal(self.hosts[name])
+        result = self.machines[name].exec(["bash", "-ec", command], timeout=600, check=False)
+        assert result.returncode == 0, result.stdout + result.stderr + read_firstboot_journal(self.machines[name])
 
     def bake_image(self, name: str) -> Path:
         """Follow the printed steps with the null builder, and return the layer of the new image."""
-        self.steps = re.findall(r"^  +(\S.*)", self.run_bundlegen("bundlegen packer cluster.yaml"), re.MULTILINE)
+        self.steps = re.findall(r"^  +(\S.*)", self.type("bundlegen packer cluster.yaml"), re.MULTILINE)
         assert set(BAKING_COMMANDS.splitlines()) < set(self.steps)
-        self.run_bundlegen(self.steps[0])
-        key = self.cluster.directory / "builder-key"
-        templates = self.cluster.directory / "out/prod-etcd/packer/null"
+        self.type(self.steps[0])
+        key = self.directory / "builder-key"
+        templates = self.directory / "out/prod-etcd/packer/null"
         preparation = [self.find_step("cd out").replace("qemu", "null"), self.find_step("example.pkrvars")]
-        run(["bash", "-ec", "\n".join(preparation)], cwd=self.cluster.directory)
+        run(["bash", "-ec", "\n".join(preparation)], cwd=self.directory)
         if not key.exists():
             (templates / "prepare.sh").write_text(PREPARE_IMAGE)
             variables = f'ssh_host = "{BUILDER_ADDRESS}"\nssh_private_key_file = "{generate_ssh_key(key)}"\n'
@@ -111,15 +104,15 @@ class Site:
             timeout=600,
         )
         builder.power_off()
-        image = builder.image(self.session.folder / f"{self.cluster.directory.name}-{name}")
+        image = builder.image(self.session.folder / f"{self.directory.name}-{name}")
         self.session.discard([builder])
         return image
 
     def boot_clone(self, name: str, image: Path) -> None:
-        [address] = (host.address for host in self.cluster.hosts if host.name == name)
+        [address] = (host.address for host in self.built.hosts if host.name == name)
         spec = HostSpec(name, (f"{address}/24",), machine=image.name)
         [clone] = self.session.boot([spec], (image, *self.layers))
-        self.hosts[name] = clone
+        self.machines[name] = clone
         wait_until(lambda: "Looking for this machine's bundle" in read_firstboot_journal(clone))
         if name == SLOW_OPERATOR_HOST:
             settings = clone.read(FIRSTBOOT_CONF_PATH)
@@ -128,19 +121,15 @@ class Site:
             assert clone.exec(["systemctl", "is-failed", FIRSTBOOT_UNIT]).stdout == "failed\n"
             clone.write(FIRSTBOOT_CONF_PATH, settings)
         if self.has_host_keys:
-            self.run_bundlegen(self.find_step("bundlegen enroll"))
-            run_bundle(clone, self.cluster.directory / "out/prod-etcd/enroll/enroll.run", "--output", USB_DIR)
-            enrollment = self.cluster.directory / f"{name}.enroll.json"
-            enrollment.write_text(clone.read(f"{USB_DIR}/{enrollment.name}"))
-            self.run_bundlegen(f"bundlegen enroll cluster.yaml {enrollment.name}")
+            self.enroll(name)
 
     def build_change(self, command: str) -> Path:
         """Run a command that builds a change twice, as after an interruption, and return the change's directory."""
-        [directory] = {json.loads(self.run_bundlegen(f"{command} --json"))["folder"] for _ in range(2)}
-        return self.cluster.directory / directory
+        [directory] = {json.loads(self.type(f"{command} --json"))["folder"] for _ in range(2)}
+        return self.directory / directory
 
     def install_bundle(self, name: str, change_dir: Path, disk: Path | None) -> None:
-        clone = self.hosts[name]
+        clone = self.machines[name]
         prepare_site(self.session, change_dir)
         if self.has_host_keys:
             self._attach_data_disk(clone, disk)
@@ -165,20 +154,20 @@ class Site:
         fetch, deliver, clean_up = (
             self.find_step(line.replace("infra0", "HOST")) for line in CODE_COMMANDS.splitlines()
         )
-        self.run_bundlegen(fetch)
+        self.type(fetch)
         on_workstation, on_host = deliver.replace("HOST", name).split(f" | ssh {name} ")
-        row = run(["sh", "-ec", f"{on_workstation}; {clean_up}"], cwd=self.cluster.directory).stdout
-        self.hosts[name].exec(shlex.split(on_host), stdin=row)
+        row = run(["sh", "-ec", f"{on_workstation}; {clean_up}"], cwd=self.directory).stdout
+        self.machines[name].exec(shlex.split(on_host), stdin=row)
 
     def run_from_drive(self, name: str, change_dir: Path) -> None:
         for file in (*change_dir.glob("SHA256SUMS*"), change_dir / f"{name}.run"):
-            bundle = self.hosts[name].put(file, f"{USB_DIR}/")
+            bundle = self.machines[name].put(file, f"{USB_DIR}/")
         self.run_on_host(name, f"bundlegen-apply {USB_DIR}" if self.has_host_keys else f"sh {bundle}")
 
     def assert_first_boot_ends(self, name: str) -> None:
         """Start the service as the next boot would. On a member, it only disables itself."""
         self.run_on_host(name, f"systemctl start {FIRSTBOOT_UNIT}")
-        assert_is_member(self.hosts[name])
+        assert_is_member(self.machines[name])
 
     def _attach_data_disk(self, clone: Host, disk: Path | None) -> None:
         clone.path(DISK).mkdir(mode=0o700)
@@ -186,16 +175,16 @@ class Site:
             run(["cp", "--archive", f"{disk}/.", clone.path(DISK)])
         clone.exec(["mount", "/var/lib/etcd"])
 
-    def import_receipts(self, *names: str) -> None:
+    def fetch_receipts(self, *names: str) -> None:
         fetch, reconcile = RECEIPT_COMMANDS.splitlines()
         on_host, on_workstation = fetch.removeprefix("ssh infra0 ").split(" | ")
         for name in names:
-            with self.hosts[name].start(shlex.split(on_host), stdout=subprocess.PIPE) as sender:
-                subprocess.run(shlex.split(on_workstation), stdin=sender.stdout, cwd=self.cluster.directory, check=True)
-        self.run_bundlegen(reconcile if self.has_host_keys else self.find_step(reconcile))
+            with self.machines[name].start(shlex.split(on_host), stdout=subprocess.PIPE) as sender:
+                subprocess.run(shlex.split(on_workstation), stdin=sender.stdout, cwd=self.directory, check=True)
+        self.type(reconcile if self.has_host_keys else self.find_step(reconcile))
 
     def create_cluster(self) -> None:
-        image, names = self.bake_image("first"), [host.name for host in self.cluster.hosts]
+        image, names = self.bake_image("first"), [host.name for host in self.built.hosts]
         for name in names:
             self.boot_clone(name, image)
         build = "bundlegen build cluster.yaml" if self.has_host_keys else self.find_step(FIRST_BUILD.strip())
@@ -203,7 +192,7 @@ class Site:
         for name in names:
             self.install_bundle(name, change_dir, None)
         self.assert_first_boot_ends("infra0")
-        self.import_receipts(*names)
+        self.fetch_receipts(*names)
 
     def move_members(self, image_name: str, *, keeps_disk: bool) -> None:
         image, old_ids = self.bake_image(image_name), self.list_member_ids()
@@ -211,7 +200,7 @@ class Site:
         # The printed form of this command depends on the cluster's name, and on whether it requires signatures.
         stop = self.find_step(stop.partition("install.sh ")[2])
         check_health, renew, replace = map(self.find_step, others)
-        for name, old_host in list(self.hosts.items()):
+        for name, old_host in list(self.machines.items()):
             self.run_on_host(name, stop)
             old_host.power_off()
             old_files = old_host.image(image.with_name(f"{image.name}-before-{name}")) if keeps_disk else None
@@ -221,20 +210,20 @@ class Site:
             self.install_bundle(name, change_dir, old_files and old_files / DISK[1:])
             self.run_on_host(name, check_health)
             self.assert_first_boot_ends(name)
-            self.import_receipts(name)
+            self.fetch_receipts(name)
         new_ids = self.list_member_ids()
-        assert [host.read("/etc/image") for host in self.hosts.values()] == [image_name] * 3
+        assert [host.read("/etc/image") for host in self.machines.values()] == [image_name] * 3
         assert (len(new_ids), len(new_ids & old_ids)) == (3, 3 if keeps_disk else 0)
 
     def renew(self) -> None:
         change_dir = self.build_change("bundlegen renew cluster.yaml")
-        for name in self.hosts:
+        for name in self.machines:
             self.run_from_drive(name, change_dir)
-        self.import_receipts(*self.hosts)
+        self.fetch_receipts(*self.machines)
 
     def list_member_ids(self) -> set[int]:
-        options = (f"--endpoints={self.cluster.endpoints}", "--write-out=json")
-        listing = etcdctl(self.session, self.cluster, *options, "member", "list", keys_of=self.hosts["infra0"])
+        options = (f"--endpoints={self.built.endpoints}", "--write-out=json")
+        listing = etcdctl(self.session, self.built, *options, "member", "list", keys_of=self.machines["infra0"])
         return {member["ID"] for member in json.loads(listing)["members"] if not member.get("isLearner")}
 
 
@@ -246,12 +235,12 @@ def site(
     binaries: Binaries,
     layers: tuple[Path, ...],
     tmp_path: Path,
-) -> Iterator[Site]:
+) -> Iterator[ImageOperator]:
     """Describe a cluster. The recommended one is that of ``init --production``, with binaries and the CIS profile."""
     fields, key = release_spec_fields(binaries, tmp_path), generate_ssh_key(tmp_path / "signing-key")
-    env = make_environment(BUNDLEGEN_SIGN_KEY=str(key))
+    env = {"BUNDLEGEN_SIGN_KEY": str(key)}
     if is_recommended := request.param == "recommended":
-        starter = yaml.safe_load(run_bundlegen(["init", "infra0=10.0.0.6", "--production"], tmp_path).stdout)
+        starter = yaml.safe_load(run_bundlegen(tmp_path, "init", "infra0=10.0.0.6", "--production").stdout)
         fields |= {name: starter[name] for name in ("maintenance", "backup")}
         trust = {"signer": "ops", "signers": [f"ops {key.with_suffix('.pub').read_text().strip()}"]}
         fields |= {"pki": starter["pki"] | HOST_KEYS, "trust": trust, "profile": "cis"}
@@ -261,13 +250,15 @@ def site(
     else:
         fields = {"images": fields["images"], "pki": {"encryptionAlgorithm": "ECDSA-P256"}}
     cluster = make_cluster("prod-etcd", built_by=only_write_spec, **fields)
-    yield Site(cluster, session, bare_layers() if is_recommended else layers, env, has_host_keys=is_recommended)
+    yield ImageOperator(cluster, session, bare_layers() if is_recommended else layers, **env)
     session.discard(session.hosts)
 
 
-def test_cluster_moves_through_three_images_without_losing_a_write_or_an_event(site: Site, tmp_path: Path) -> None:
+def test_cluster_moves_through_three_images_without_losing_a_write_or_an_event(
+    site: ImageOperator, tmp_path: Path
+) -> None:
     site.create_cluster()
-    with Writer(site.session, site.cluster.endpoints.split(","), keys_of(site.hosts["infra0"], tmp_path)) as writer:
+    with Writer(site.session, site.built.endpoints.split(","), keys_of(site.machines["infra0"], tmp_path)) as writer:
         site.move_members("second", keeps_disk=False)
         steps = site.steps
         site.renew()

@@ -15,7 +15,8 @@ from tests.e2e.rig import cloud_init
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
-from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster
 from tests.support.e2e.image_baking import FIRSTBOOT_DIR, assert_is_member, read_firstboot_journal
 from tests.support.e2e.packer_builds import ADMIN, BUILDER_ADDRESS, boot_ssh_builder, generate_ssh_key, run_packer_build
 from tests.support.e2e.running_cluster import wait_until
@@ -108,7 +109,7 @@ def builds(cluster: BuiltCluster, session: Session, layers: tuple[Path, ...]) ->
         (cluster.directory / "site.pkr.hcl").write_text(template)
         return run_packer_build(session, cluster.directory, "site.pkr.hcl")
 
-    run_bundlegen(["packer", "cluster.yaml", "--base"], cluster.directory)
+    run_bundlegen(cluster.directory, "packer", "cluster.yaml", "--base")
     base = cluster.change_dir.with_name("packer") / "base/base.run"
     content = base.read_bytes()
     base.write_bytes(b"echo the damaged bundle ran\n")
@@ -160,7 +161,7 @@ def serve_directory(session: Session, directory: Path, certificate: Path) -> Ite
 def seed(cluster: BuiltCluster, session: Session, certificate: Path) -> Path:
     """Return a layer with the manual's user data, and with the server's CA as if the image had it."""
     text = read_example("cloud-init.yml")
-    run_bundlegen(["unlock-codes", cluster.name, "--file", "codes"], cluster.directory)
+    run_bundlegen(cluster.directory, "unlock-codes", cluster.name, "--file", "codes")
     code = (cluster.directory / "codes").read_text().split()[-1]
     user_data = text.replace("https://files.example.net", f"https://{':'.join(SERVER)}").replace("CODE\n", f"{code}\n")
     layer = cloud_init.write_seed_layer(session.folder / "seed", "infra0", user_data)

@@ -14,7 +14,8 @@ import pytest
 from tests.e2e.rig.host import RESTLESS, Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import Tree, difference, take
-from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host, etcdctl, run_bundle, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host, etcdctl, run_bundle
 from tests.support.e2e.image_baking import FIRSTBOOT_DIR, wait_for_firstboot
 from tests.support.e2e.packer_builds import ADMIN, BUILDER_ADDRESS, boot_ssh_builder, generate_ssh_key, run_packer_build
 from tests.support.e2e.site_preparation import prepare_site
@@ -38,7 +39,7 @@ def cluster(
     for archive in archives:
         (directory / f"{archive.parent.name}.tar").symlink_to(archive)
     cluster = make_cluster("golden", images=[f"{directory}/*.tar"], build_options=["--base", "--thin"])
-    run_bundlegen(["packer", "cluster.yaml"], cluster.directory)
+    run_bundlegen(cluster.directory, "packer", "cluster.yaml")
     return cluster
 
 

@@ -11,7 +11,7 @@ import pytest
 
 from tests.e2e.rig.python import python_layer
 from tests.support.ansible import make_playbook_argv
-from tests.support.e2e.clusters import run_bundlegen
+from tests.support.cli import run_bundlegen
 from tests.support.e2e.playbook import connect_ansible
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster
 from tests.support.e2e.shutdown import stop_network_at_shutdown
@@ -66,8 +66,8 @@ def test_rollout_stops_at_a_broken_host_and_continues_after_the_repair(running: 
     assert writer.report.harm() == ""
     assert list_hosts_with_flag(running, "--max-txn-ops=200") == list(running.hosts)
     assert not any(host.path("/root/bundlegen-change").exists() for host in running.hosts.values())
-    run_bundlegen(output.partition("Import the receipts: bundlegen ")[2].partition('"')[0].split(), directory)
-    (status,) = json.loads(run_bundlegen(["status", "site", "--json"], directory).stdout)["clusters"]
+    run_bundlegen(directory, *output.partition("Import the receipts: bundlegen ")[2].partition('"')[0].split())
+    (status,) = json.loads(run_bundlegen(directory, "status", "site", "--json").stdout)["clusters"]
     assert [host["ran"] for host in status["hosts"]] == [change.change_name] * 3
 
 

@@ -44,7 +44,7 @@ NEEDLESS = "etcd-client.tar"  # These steps apply only if Kubernetes uses the cl
 
 
 @dataclass
-class Operator:
+class ManualReader:
     """Someone who types commands, and counts them. Consecutive commands on one host are one visit."""
 
     shell: ReaderShell
@@ -138,7 +138,7 @@ def prepare_machine(host):
 
 
 @pytest.fixture
-def operator(session, binaries, archives, tmp_path):
+def reader(session, binaries, archives, tmp_path):
     """Boot the members and a spare machine, and open a shell whose downloads are those that the hosts can run."""
     addresses = [f"10.0.0.{6 + index}" for index in range(len(MEMBERS))]
     specs = [
@@ -160,22 +160,22 @@ def operator(session, binaries, archives, tmp_path):
         for (name, tag), archive in zip(tags.items(), archives, strict=True):
             server.publish_archive(name, tag, archive)
         shell.type(TYPE_PASSPHRASE)
-        yield Operator(shell, session, {host.name: host for host in hosts})
+        yield ManualReader(shell, session, {host.name: host for host in hosts})
     session.discard(hosts)
 
 
-def follow_production_page(operator, rig_spec):
+def follow_production_page(reader, rig_spec):
     output = ""
     for kind, text in list_protected_steps():
         if kind == "sh":
-            output += operator.type(text.replace(KUBERNETES_VERSION[1:], rig_spec["kubernetesVersion"]))
+            output += reader.type(text.replace(KUBERNETES_VERSION[1:], rig_spec["kubernetesVersion"]))
         elif kind == "sh host":
             for name in MEMBERS[-1:] if "bundlegen-snapshot" in text else MEMBERS:
                 for command in text.splitlines():
-                    operator.visit(name, command.replace("CHECKSUM", find_checksum(output)))
+                    reader.visit(name, command.replace("CHECKSUM", find_checksum(output)))
         if "bundlegen init" in text:
             # The test hosts may need kubelet settings.
-            file = operator.shell.directory / "cluster.yaml"
+            file = reader.shell.directory / "cluster.yaml"
             spec = yaml.safe_load(file.read_text().replace("#  afterSnapshot:", "  afterSnapshot:"))
             file.write_text(yaml.safe_dump(spec | rig_spec | {"etcd": {}}))
 
@@ -194,14 +194,14 @@ def read_installed_changes(shell):
     return [host["ran"] for host in status["clusters"][0]["hosts"]]
 
 
-def test_manual_creates_renews_tests_and_repairs_a_production_cluster(operator, make_cluster):
-    shell, members = operator.shell, [operator.hosts[name] for name in MEMBERS]
+def test_manual_creates_renews_tests_and_repairs_a_production_cluster(reader, make_cluster):
+    shell, members = reader.shell, [reader.hosts[name] for name in MEMBERS]
     rig_spec = yaml.safe_load(
         (make_cluster("prod-etcd", built_by=only_write_spec).directory / "cluster.yaml").read_text()
     )
     shell.follow_readme()
-    follow_production_page(operator, rig_spec)
-    assert (operator.visits, len(operator.commands)) == (dict.fromkeys(MEMBERS, 2), 19)
+    follow_production_page(reader, rig_spec)
+    assert (reader.visits, len(reader.commands)) == (dict.fromkeys(MEMBERS, 2), 19)
     [snapshot] = members[-1].path(STORAGE).iterdir()
     [ca_key] = (path for path in shell.directory.glob("pki/**/*.key") if path.parent.name != "signing")
     assert re.findall("BEGIN ([A-Z ]+)", ca_key.read_text()) == ["ENCRYPTED PRIVATE KEY"]
@@ -209,32 +209,32 @@ def test_manual_creates_renews_tests_and_repairs_a_production_cluster(operator, 
     for timer in ("health", "maintain", "snapshot"):
         members[0].exec(["systemctl", "is-active", f"bundlegen-{timer}.timer"])
 
-    operator.start_task()
+    reader.start_task()
     first_keys = read_public_keys(members)
-    operator.follow(operator.type(read_first_command("operations.md", "Renew")))
-    assert operator.visits == dict.fromkeys(MEMBERS, 1)
+    reader.follow(reader.type(read_first_command("operations.md", "Renew")))
+    assert reader.visits == dict.fromkeys(MEMBERS, 1)
     assert len(first_keys | read_public_keys(members)) == 6
     members[0].exec([layout.HEALTH_COMMAND, "--cluster"])
     assert read_installed_changes(shell) == ["2-renew"] * 3
     assert "pki/prod-etcd/ca/ca.key" in list_backup(shell, "2-renew")
 
-    operator.start_task()
+    reader.start_task()
     history = (shell.directory / "pki/prod-etcd/changes.jsonl").read_text()
     shutil.copy(snapshot, shell.directory / "snapshot.db")
-    operator.follow(operator.type(read_first_command("backups.md", "Test a restore")))
-    assert operator.visits == {SPARE: 1}
+    reader.follow(reader.type(read_first_command("backups.md", "Test a restore")))
+    assert reader.visits == {SPARE: 1}
     assert (shell.directory / "pki/prod-etcd/changes.jsonl").read_text() == history
     assert "a restore was last proven" in shell.type("bundlegen status cluster.yaml")
 
-    operator.start_task()
+    reader.start_task()
     reinstalled = members[1]
     reinstalled.spec = replace(reinstalled.spec, machine="reinstalled")
     reinstalled.reset()
     prepare_machine(reinstalled)
-    operator.follow_diagnosis(operator.type("bundlegen diagnose cluster.yaml", expect=6))
-    assert operator.visits == {"infra0": 1, "infra1": 2, "infra2": 1}
-    assert (operator.count_characters("infra0") <= 100, operator.count_characters("infra1") <= 300) == (True, True)
-    operator.start_task()
+    reader.follow_diagnosis(reader.type("bundlegen diagnose cluster.yaml", expect=6))
+    assert reader.visits == {"infra0": 1, "infra1": 2, "infra2": 1}
+    assert (reader.count_characters("infra0") <= 100, reader.count_characters("infra1") <= 300) == (True, True)
+    reader.start_task()
     reinstalled.exec([layout.HEALTH_COMMAND, "--cluster"])
     assert read_installed_changes(shell) == ["2-renew", "3-replace", "2-renew"]
     assert "pki/prod-etcd/ca/ca.key" in list_backup(shell, "3-replace")

@@ -21,29 +21,13 @@ pytestmark = pytest.mark.long("integration/test_host_keys.py checks the files th
 
 def run_and_compare(site, mismatches, command, *, new=()):
     """Build a change, run its bundles one at a time, compare the files, and import the receipts."""
-    name, _, options = command.partition(" ")
-    change = site.build(f"{name} cluster.yaml {options}")
+    change = site.build(*command.split())
     directory = site.directory / "out/shop" / change
     with comparing_files(directory, site.machines, mismatches, new=new):
         for host in load_change_record(directory).hosts:
-            site.run_bundle(host.name, change, "--accept-downtime")
-    import_receipts(site)
+            site.apply_change(host.name, change, "--accept-downtime")
+    site.import_receipts(change)
     return change.partition("-")[2]
-
-
-def import_receipts(site):
-    for machine in site.machines.values():
-        if machine.path(f"{STATE_DIR}/receipts").exists():
-            shutil.copytree(machine.path(f"{STATE_DIR}/receipts"), site.directory / "receipts", dirs_exist_ok=True)
-    site.type("bundlegen reconcile cluster.yaml receipts")
-
-
-def enroll(site, name):
-    site.type("bundlegen enroll cluster.yaml --sign-key key")
-    site.machines[name].put(site.directory / "out/shop/enroll/enroll.run")
-    site.on(name, "sh enroll.run")
-    shutil.copy(site.machines[name].path(f"/root/{name}.enroll.json"), site.directory)
-    site.type(f"bundlegen enroll cluster.yaml {name}.enroll.json")
 
 
 def edit_payload(site, binaries):
@@ -62,12 +46,12 @@ def test_record_lists_the_files_that_each_operation_changes(session, binaries, t
     mismatches = []
     run_change = partial(run_and_compare, site, mismatches)
     with comparing_files(tmp_path / "out/shop/create", site.machines, mismatches, new=MEMBERS):
-        at_once([partial(site.run_bundle, name, "create") for name in MEMBERS])
-    import_receipts(site)
+        at_once([partial(site.apply_change, name, "create") for name in MEMBERS])
+    site.import_receipts("create")
     operations = [run_change("renew")]
 
     site.wipe("db3")
-    enroll(site, "db3")
+    site.enroll("db3")
     operations.append(run_change("replace db3 --thin", new=["db3"]))
     first, second, _ = site.spec["hosts"]
     site.edit(hosts=[first])
@@ -87,14 +71,14 @@ def test_record_lists_the_files_that_each_operation_changes(session, binaries, t
 
     site.on("db1", f"bash {STATE_DIR}/bundle/install.sh snapshot --output /root/saved.db")
     shutil.copy(site.machines["db1"].path("/root/saved.db"), tmp_path)
-    change = site.build("restore cluster.yaml --thin --snapshot saved.db")
+    change = site.build("restore", "--thin", "--snapshot", "saved.db")
     with comparing_files(tmp_path / "out/shop" / change, site.machines, mismatches):
-        site.run_bundle("db1", change, "stop")
-        site.run_bundle("db1", change)
-    import_receipts(site)
+        site.apply_change("db1", change, "stop")
+        site.apply_change("db1", change)
+    site.import_receipts(change)
 
     site.edit(hosts=[first, second])
-    enroll(site, "db2")
+    site.enroll("db2")
     operations.append(run_change("build --thin", new=["db2"]))
     assert mismatches == []
     assert operations == ["renew", "replace", "remove", "configure", "configure", "upgrade", "rotate-ca", "add"]

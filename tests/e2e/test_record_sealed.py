@@ -10,7 +10,8 @@ import pytest
 
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
-from tests.support.e2e.clusters import USB_DIR, BuiltCluster, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import USB_DIR, BuiltCluster
 from tests.support.e2e.record_commands import read_record_commands, run_as_printed
 
 
@@ -27,7 +28,7 @@ def test_every_command_prints_its_expected_output(
         pki={"encryptionAlgorithm": "ECDSA-P256"},
         build_options=["--seal", "--sign-key", str(key), "--split", "40k", "--extension", "bin"],
     )
-    run_bundlegen(["unlock-codes", cluster.name, "--file", "codes"], cluster.directory)
+    run_bundlegen(cluster.directory, "unlock-codes", cluster.name, "--file", "codes")
     (host,) = boot(cluster)
     parts = sorted(cluster.change_dir.glob("infra0.run.*.bin"))
     for path in (*parts, cluster.change_dir / "SHA256SUMS"):

@@ -12,7 +12,8 @@ import pytest
 from tests.e2e.rig.host import Host
 from tests.older import OldRelease
 from tests.support import fault_injection
-from tests.support.e2e.clusters import copy_bundle_to_host, etcdctl, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import copy_bundle_to_host, etcdctl
 from tests.support.e2e.fault_recovery import cut_power, kill_installer
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean
 from tests.support.shell.hints import read_report_file
@@ -57,7 +58,7 @@ def read_data_state(host: Host, script: str) -> str:
 def test_damaged_member_rejoins_with_report_run_despite_power_cuts(running: RunningCluster) -> None:
     cluster, name = running.cluster, running.hosts_leader_last()[0]
     host, old_id = running.hosts[name], list_member_ids(running)[name]
-    run_bundlegen(["report", "cluster.yaml"], cluster.directory)
+    run_bundlegen(cluster.directory, "report", "cluster.yaml")
     script = copy_bundle_to_host(host, cluster.change_dir.parent / "report/report.run")
     with running.background_writer() as writer:
         host.exec(["sh", script, "--", "stop", "--local"])
@@ -88,7 +89,7 @@ def test_kubelet_that_is_started_during_a_rejoin_does_not_start_etcd(running: Ru
     """The old WAL is still in place at that step, so the guard lets kubelet start."""
     cluster, name = running.cluster, running.hosts_leader_last()[0]
     host = running.hosts[name]
-    run_bundlegen(["report", "cluster.yaml"], cluster.directory)
+    run_bundlegen(cluster.directory, "report", "cluster.yaml")
     argv = ["sh", copy_bundle_to_host(host, cluster.change_dir.parent / "report/report.run"), "--", "rejoin"]
     with running.background_writer() as writer:
         result = fault_injection.run_with_fault(

@@ -10,6 +10,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.support.builds import run_cli_in_process
+from tests.support.cli import run_bundlegen
 from tests.support.e2e.local_kubernetes import open_local_kubernetes
 
 VALUE = "a-value-that-must-not-be-printed"
@@ -161,8 +162,7 @@ def moments(request, tmp_path_factory):
 
 
 def run_json(*args, status=0):
-    result = run_cli_in_process(Path.cwd(), *map(str, args), "--json")
-    assert result.returncode == status, result.stderr
+    result = run_bundlegen(Path.cwd(), *map(str, args), "--json", expect=status)
     return json.loads(result.stdout)
 
 

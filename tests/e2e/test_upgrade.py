@@ -15,7 +15,8 @@ from tests.e2e.rig.binaries import Binaries, of_version
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.e2e.rig.tree import difference
-from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster, etcdctl, run_bundle
 from tests.support.e2e.restore import copy_snapshot_to_hosts, read_all_keys, run_etcdctl
 from tests.support.e2e.running_cluster import HEALTH, RunningCluster, assert_clean, start_cluster
 
@@ -171,7 +172,7 @@ def assert_hint_restores_the_previous_etcd(running: RunningCluster, step: Step, 
     run_etcdctl(running, "put", "after-the-upgrade", "lost")
 
     running.cluster.edit(etcd={"imageTag": step.tags[0]})
-    run_bundlegen(command.split(), running.cluster.directory)
+    run_bundlegen(running.cluster.directory, *command.split())
     restore = replace(running.cluster, change_name="3-restore")
     copy_snapshot_to_hosts(running.hosts, snapshot)
     for arguments in (["stop"], []):

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.cli import run_bundlegen
 
 pytestmark = pytest.mark.long("tests/unit/test_cis_profile.py covers the generated files")
 
@@ -11,8 +12,7 @@ ACCOUNT_NOTICE = "creates the system user"
 
 def build(directory, **fields):
     write_spec(directory, make_spec_data(controlPlane={"hosts": [{"name": "cp0", "address": "10.0.0.20"}]}, **fields))
-    result = run_cli_in_process(directory, "build", "cluster.yaml")
-    assert result.returncode == 0, result.stderr
+    run_bundlegen(directory, "build", "cluster.yaml")
 
 
 def test_profile_is_removed_and_added_by_changes_for_the_members_only(tmp_path):

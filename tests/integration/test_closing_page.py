@@ -10,6 +10,7 @@ from pathlib import Path
 from bundlegen.store.history_file import load_history
 from bundlegen.system.files import file_sha256
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.enrollment import write_receipt
 from tests.support.frozen import thaw_site
 
@@ -159,8 +160,7 @@ def test_reconcile_imports_the_receipts_of_several_clusters_from_one_drive(tmp_p
     assert run_cli_in_process(tmp_path, "build", "a.yaml", "b.yaml", "--ticket", "CHG1").returncode == 0
     write_receipts(tmp_path / "usb/a", tmp_path / "out/a/create")
     write_receipt(tmp_path / "usb/b.json", tmp_path / "out/b/create", "infra0")
-    result = run_cli_in_process(tmp_path, "reconcile", "a.yaml", "b.yaml", "usb")
-    assert result.returncode == 6
+    result = run_bundlegen(tmp_path, "reconcile", "a.yaml", "b.yaml", "usb", expect=6)
     assert re.search(
         r"^a.yaml +a +create +complete: 2 of 2 hosts; attach out/a-create.closing.txt$", result.stdout, re.M
     )

@@ -6,7 +6,8 @@ import re
 from pathlib import Path
 from typing import Any
 
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.etcd_database import read_real_snapshot
 
 
@@ -17,8 +18,7 @@ def make_spec(*addresses: str) -> dict[str, Any]:
 
 def build_record(directory: Path, spec: dict[str, Any], command: str, *options: str) -> str:
     write_spec(directory, spec)
-    result = run_cli_in_process(directory, command, "cluster.yaml", *options)
-    assert result.returncode == 0, result.stderr
+    run_bundlegen(directory, command, "cluster.yaml", *options)
     record = max(directory.glob("out/*/*/CHANGE.md"), key=lambda path: path.parent.name.replace("create", "1"))
     return " ".join(record.read_text().split())
 

@@ -7,6 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.hints import full_disk_at, run_printed_shell_command, write_external_ca
 from tests.support.parametrization import LONG
 
@@ -16,8 +17,7 @@ RESTORE = f"restore --snapshot sha256:{'5' * 64}"
 
 def run(directory, command, code=0):
     word, *options = command.split()
-    result = run_cli_in_process(directory, word, "cluster.yaml", *options)
-    assert result.returncode == code, result.stdout + result.stderr
+    result = run_bundlegen(directory, word, "cluster.yaml", *options, expect=code)
     return result.stderr
 
 

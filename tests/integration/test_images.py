@@ -18,7 +18,7 @@ from bundlegen.errors import SpecError
 from bundlegen.images.archive import read_archive, read_archives, read_tar_blocks
 from bundlegen.upstream import get_default_version
 from tests.support import image_archives
-from tests.support.builds import run_cli_in_process as run
+from tests.support.cli import run_bundlegen
 
 SPEC = """\
 name: demo
@@ -27,12 +27,6 @@ pki: {encryptionAlgorithm: ECDSA-P256}
 hosts: [{name: infra0, address: 10.0.0.6}, {name: infra1, address: 10.0.0.7}, {name: infra2, address: 10.0.0.8}]
 images: ["*.tar*"]
 """
-
-
-def run_bundlegen(directory: Path, *args: str, expect: int = 0) -> subprocess.CompletedProcess[str]:
-    result = run(directory, *args)
-    assert result.returncode == expect, result.stdout + result.stderr
-    return result
 
 
 @pytest.mark.parametrize(

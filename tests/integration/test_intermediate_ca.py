@@ -12,6 +12,7 @@ from cryptography import x509
 
 from tests.support.builds import make_environment, run_cli_in_process
 from tests.support.ca_builds import read_chain, read_pki_file, run_ok, run_refused, write_pki_spec
+from tests.support.cli import run_bundlegen
 from tests.support.company_pki import (
     PASSPHRASE,
     ROOT_CA,
@@ -147,5 +148,4 @@ def test_renewal_after_the_ca_expired_requires_accepting_downtime(tmp_path: Path
     env = make_environment(SOURCE_DATE_EPOCH=str(int(time.time()) + 401 * 86400))
     refused = run_cli_in_process(tmp_path, "rotate-ca", "cluster.yaml", "--source-date", env=env)
     assert (refused.returncode, "--now" in refused.stderr) == (4, True)
-    result = run_cli_in_process(tmp_path, "rotate-ca", "cluster.yaml", "--source-date", "--now", env=env)
-    assert result.returncode == 0, result.stderr
+    run_bundlegen(tmp_path, "rotate-ca", "cluster.yaml", "--source-date", "--now", env=env)

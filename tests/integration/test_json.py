@@ -13,6 +13,7 @@ import pytest
 from bundlegen.commands.schema import FILE_SCHEMA_TYPES, JSON_COMMANDS, build_output_schema
 from tests.support import pki, records
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.image_archives import make_docker_archive_files, write_image_archive
 
 # Each row has a valid command, its exit status, a failing command and its exit status. The rows share one directory
@@ -89,8 +90,7 @@ def test_output_of_every_command_matches_its_schema(tmp_path: Path) -> None:
 
 def run_json(directory: Path, command_line: str, code: int) -> Any:
     """Run a command with ``--json``, check its exit status and schema, and return the parsed output."""
-    result = run_cli_in_process(directory, *command_line.split(), "--json")
-    assert result.returncode == code, f"{command_line}: {result.stdout}{result.stderr}"
+    result = run_bundlegen(directory, *command_line.split(), "--json", expect=code)
     output = json.loads(result.stdout)
     get_validator(command_line.split()[0]).validate(output)
     return output

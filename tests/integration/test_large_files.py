@@ -19,8 +19,9 @@ from bundlegen.reader import piece_scan
 from bundlegen.reader.bundle_file import read_bundle
 from tests.support import image_archives
 from tests.support.binaries import write_release_files
-from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, read_tree, write_spec
 from tests.support.bundle_verification import rewrite_checksums
+from tests.support.cli import run_bundlegen, type_bundlegen
 from tests.support.etcd_database import make_snapshot
 from tests.support.frozen import thaw_site
 
@@ -38,17 +39,11 @@ def write_site(directory: Path, hosts: int) -> None:
     write_spec(directory, make_spec_data(hosts, binaries=binaries, images=["downloads/*.tar"], etcd=etcd))
 
 
-def run(site: Path, command: str, status: int = 0) -> str:
-    result = run_cli_in_process(site, *command.split())
-    assert result.returncode == status, result.stdout + result.stderr
-    return result.stdout + result.stderr if status else result.stdout
-
-
 @pytest.fixture(scope="module")
 def built_site(tmp_path_factory: pytest.TempPathFactory) -> Path:
     directory = tmp_path_factory.mktemp("nine")
     write_site(directory, 9)
-    run(directory, "build cluster.yaml")
+    type_bundlegen(directory, "build cluster.yaml")
     return directory
 
 
@@ -72,7 +67,7 @@ def test_each_piece_of_nine_bundles_is_unpacked_once(site: Path, command: str) -
         mock.patch.dict(piece_scan._scans_by_checksum, clear=True),
         mock.patch.object(piece_scan, "read_piece", wraps=piece_scan.read_piece) as read_piece,
     ):
-        run(site, command)
+        type_bundlegen(site, command)
     assert read_piece.call_count == item_count > 0
 
 
@@ -80,7 +75,7 @@ def test_each_piece_of_nine_bundles_is_unpacked_once(site: Path, command: str) -
 def test_altered_piece_in_the_last_of_nine_bundles_is_found(site: Path, command: str) -> None:
     flip_last_piece(site / CHANGE / "infra8.run")
     rewrite_checksums(site / CHANGE)
-    faults = [line for line in run(site, command, 6).splitlines() if "does not match its checksum" in line]
+    faults = [line for line in type_bundlegen(site, command, 6).splitlines() if "does not match its checksum" in line]
     assert len(faults) == 1
     assert "infra8.run" in faults[0]
     assert "payload section" in faults[0]
@@ -95,19 +90,19 @@ def test_piece_that_was_only_hashed_is_parsed_when_a_check_needs_that(site: Path
 def test_later_commands_reuse_the_compressed_pieces(site: Path) -> None:
     (site / "snap.db").write_bytes(make_snapshot("3.5.0"))
     with mock.patch.object(pieces.deflate, "gzip_compress", side_effect=AssertionError):
-        run(site, "payload cluster.yaml")
+        type_bundlegen(site, "payload cluster.yaml")
         (site / "out/prod/payload.tar.gz").unlink()
-        run(site, "replace cluster.yaml infra1")
-        run(site, "restore cluster.yaml --snapshot snap.db --test-on 10.0.0.99")
-    run(site, "verify out/prod/2-replace out/prod-restore-test/1-restore")
+        type_bundlegen(site, "replace cluster.yaml infra1")
+        type_bundlegen(site, "restore cluster.yaml --snapshot snap.db --test-on 10.0.0.99")
+    type_bundlegen(site, "verify out/prod/2-replace out/prod-restore-test/1-restore")
 
 
 def test_damaged_piece_in_the_output_is_compressed_again(site: Path) -> None:
-    expected = json.loads(run(site, "payload cluster.yaml --json"))
+    expected = json.loads(run_bundlegen(site, "payload", "cluster.yaml", "--json").stdout)
     (site / expected["file"]).unlink()
     for bundle in (site / CHANGE).glob("*.run"):
         flip_last_piece(bundle)
-    assert json.loads(run(site, "payload cluster.yaml --json")) == expected
+    assert json.loads(run_bundlegen(site, "payload", "cluster.yaml", "--json").stdout) == expected
 
 
 def test_payload_that_0_10_recorded_keeps_its_bytes_without_the_output(tmp_path: Path) -> None:
@@ -116,17 +111,17 @@ def test_payload_that_0_10_recorded_keeps_its_bytes_without_the_output(tmp_path:
 
     site = thaw_site("0.10.0", "payload", tmp_path)
     recorded = read_file_checksum(CHANGE)
-    run(site, f"verify {CHANGE}")
+    type_bundlegen(site, f"verify {CHANGE}")
     shutil.rmtree(site / "out")
-    assert json.loads(run(site, "payload cluster.yaml --json"))["sha256"] == recorded
+    assert json.loads(run_bundlegen(site, "payload", "cluster.yaml", "--json").stdout)["sha256"] == recorded
     shutil.rmtree(site / "out")
-    run(site, "build cluster.yaml --change create")
+    type_bundlegen(site, "build cluster.yaml --change create")
     assert read_file_checksum(CHANGE) == recorded
-    run(site, "renew cluster.yaml --thin")
+    type_bundlegen(site, "renew cluster.yaml --thin")
     assert read_file_checksum("out/prod/2-renew") == recorded
     output = read_tree(site / "out/prod/2-renew")
     shutil.rmtree(site / "out")
-    run(site, "build cluster.yaml --change 2-renew")
+    type_bundlegen(site, "build cluster.yaml --change 2-renew")
     assert read_tree(site / "out/prod/2-renew")["payload.tar.gz"] == output["payload.tar.gz"]
 
 
@@ -163,5 +158,5 @@ def test_huge_wrong_file_is_refused_at_once(site: Path, name: str, head: bytes, 
     # The last 32 bytes could be the checksum of a snapshot.
     os.truncate(site / name, HUGE + 32)
     started = time.process_time()
-    assert Path(name).name in run(site, command, status)
+    assert Path(name).name in type_bundlegen(site, command, status)
     assert time.process_time() - started < 10

@@ -35,6 +35,7 @@ from tests.support.builds import (
     run_cli_in_process,
     write_spec,
 )
+from tests.support.cli import run_bundlegen
 from tests.support.download_server import serve_downloads
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
 from tests.support.etcd_database import read_real_snapshot
@@ -121,8 +122,7 @@ def running_cluster(workstation: Path, tmp_path_factory: pytest.TempPathFactory)
     write_spec(directory, make_spec_data(name="prod-etcd", **tutorial_versions))
     build_cluster_in_process(directory)
     write_receipts(directory / "out/prod-etcd/create", directory / "receipts")
-    result = run_cli_in_process(directory, "reconcile", "out/prod-etcd/create", "receipts", "--pki", "pki")
-    assert result.returncode == 0, result.stdout
+    run_bundlegen(directory, "reconcile", "out/prod-etcd/create", "receipts", "--pki", "pki")
     for name in ("ca.crt", "ca.key"):
         shutil.copy(directory / "pki/prod-etcd/ca" / name, directory)
     external_ca = {"certificate": "ca.crt", "key": "ca.key"}

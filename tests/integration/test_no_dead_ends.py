@@ -25,7 +25,7 @@ MAX_HINTS = 5
 RESTORE = ("restore", "--snapshot", f"sha256:{'5c' * 32}")
 
 
-class Operator:
+class RandomUser:
     """A user who runs commands in a directory, and reacts to an error only as its message says."""
 
     def __init__(self, directory, rng):
@@ -184,15 +184,15 @@ def test_following_hints_always_leads_forward(tmp_path, seed):
         write_spec(directory, make_spec_data(3))
     else:
         directory = thaw_case(version, "three-hosts", tmp_path / "work")
-    operator = Operator(directory, rng)
+    user = RandomUser(directory, rng)
     if version is None:
-        operator.achieve("build")
+        user.achieve("build")
     elif version == PREVIOUS_RELEASE:
         release = OldRelease(tmp_path / "release")
         for command in ("build", rng.choice(("build", "renew", "rotate-ca"))):
             release.run([command, "cluster.yaml"], directory)
-    operator.specs_by_change["create"] = copy.deepcopy(operator.spec)
-    operator.track_changes()
+    user.specs_by_change["create"] = copy.deepcopy(user.spec)
+    user.track_changes()
     for number in range(1, 9):
-        operator.take_step(number)
-        operator.require_way_forward(tmp_path / "scratch/cluster")
+        user.take_step(number)
+        user.require_way_forward(tmp_path / "scratch/cluster")

@@ -183,8 +183,7 @@ def test_unedited_templates_follow_a_kubernetes_upgrade(tmp_path: Path) -> None:
 def test_templates_are_reproducible(tmp_path: Path) -> None:
     templates = generate_packer_templates(tmp_path)
     before = builds.read_tree(templates)
-    result = builds.run_cli_in_process(tmp_path, "packer", "cluster.yaml")
-    assert result.returncode == 0
+    run_bundlegen(tmp_path, "packer", "cluster.yaml")
     assert builds.read_tree(templates) == before
     other = tmp_path / "other"
     other.mkdir()
@@ -197,8 +196,7 @@ def test_edited_template_is_overwritten_only_with_replace(tmp_path: Path) -> Non
     (templates / "qemu/source.pkr.hcl").write_text("mine\n")
     (templates / "qemu/mine.pkrvars.hcl").write_text("mine too\n")
     (templates / "null/scripts/bake.sh").unlink()
-    result = builds.run_cli_in_process(tmp_path, "packer", "cluster.yaml")
-    assert result.returncode == CONFLICT
+    result = run_bundlegen(tmp_path, "packer", "cluster.yaml", expect=CONFLICT)
     assert "qemu/source.pkr.hcl" in result.stderr
     assert (templates / "qemu/source.pkr.hcl").read_text() == "mine\n"
     assert not (templates / "null/scripts/bake.sh").exists()
@@ -218,8 +216,7 @@ def test_blocked_path_is_reported_and_nothing_is_written(tmp_path: Path, blocked
     (templates / "amazon-ebs/bundlegen.pkr.hcl").unlink()
     before = builds.read_tree(templates)
     for args in ((), ("--replace",)):
-        result = builds.run_cli_in_process(tmp_path, "packer", "cluster.yaml", *args)
-        assert result.returncode == CONFLICT
+        result = run_bundlegen(tmp_path, "packer", "cluster.yaml", *args, expect=CONFLICT)
         if args or kind == "file":
             assert blocked_path in result.stderr
         assert builds.read_tree(templates) == before

@@ -17,6 +17,7 @@ from bundlegen.store.history_file import load_history
 from bundlegen.verify.reconstruct import CA_KEY_PATH
 from tests.support import records
 from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.company_pki import PASSPHRASE, write_private_file
 from tests.support.etcd_database import make_snapshot
 
@@ -139,8 +140,7 @@ def test_verify_compares_valid_change_with_history(tmp_path: Path) -> None:
     # An unusable history proves nothing.
     (tmp_path / "pki/prod/changes.jsonl").chmod(0o644)
     for options, code in (((), 6), (("--pki", "pki"), 6)):
-        result = run_cli_in_process(tmp_path, *args, *options)
-        assert result.returncode == code
+        result = run_bundlegen(tmp_path, *args, *options, expect=code)
         assert "create: was not compared with the store's history: " in result.stdout + result.stderr
     # Another store builds a change that this store does not know.
     write_spec(tmp_path, make_spec_data(2), "c.yaml")

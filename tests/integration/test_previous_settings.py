@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import build_cluster_in_process, make_spec_data, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT
 
 BEFORE_UPGRADE = {"kubernetesVersion": "v1.33.6", "etcd": {"imageTag": "3.5.26-0"}}
@@ -18,8 +19,7 @@ RESTORE = ("restore", "cluster.yaml", "--snapshot", "snap.db")
 def run(directory: Path, fields: dict, *arguments: str, expect: int = 0) -> str:
     """Write the specification, run bundlegen, and return its error output."""
     write_spec(directory, make_spec_data(1, **fields))
-    result = run_cli_in_process(directory, *arguments)
-    assert result.returncode == expect, result.stderr
+    result = run_bundlegen(directory, *arguments, expect=expect)
     return result.stderr
 
 

@@ -36,7 +36,7 @@ BUILDS = (
 )
 
 
-class Operator:
+class RandomUser:
     """A user who types random commands, and tries each command that a message suggests in a copy of the site."""
 
     def __init__(self, site: Site, rng: random.Random) -> None:
@@ -137,6 +137,6 @@ class Operator:
 def test_plan_predicts_every_outcome_and_every_hint_works(tmp_path: Path, seed: int) -> None:
     site = Site(tmp_path / "work/site", SITES[seed % len(SITES)])
     site.create()
-    operator = Operator(site, random.Random(seed))
+    user = RandomUser(site, random.Random(seed))
     for number in range(STEPS):
-        operator.take_step(number)
+        user.take_step(number)

@@ -5,15 +5,15 @@ from pathlib import Path
 
 import pytest
 
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, write_spec
+from tests.support.cli import run_bundlegen
 
 
 def build_and_read_downtime(directory: Path, members: int, control_planes: int, change: str) -> str:
     hosts = [{"name": f"cp{number}", "address": f"10.0.0.{20 + number}"} for number in range(control_planes)]
     fields = {"controlPlane": {"endpoint": "k8s.example.com", "hosts": hosts}} if hosts else {}
     write_spec(directory, make_spec_data(members, **fields))
-    result = run_cli_in_process(directory, "build", "cluster.yaml")
-    assert result.returncode == 0, result.stderr
+    run_bundlegen(directory, "build", "cluster.yaml")
     (downtime,) = re.findall(r"\| Downtime \| (.*) \|", (directory / "out/prod" / change / "CHANGE.md").read_text())
     return downtime
 

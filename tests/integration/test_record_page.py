@@ -26,7 +26,8 @@ from tests.support.browser import (
     save_screenshot,
     set_viewport,
 )
-from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import build_cluster_in_process, make_spec_data, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.etcd_database import make_snapshot_with_writes, read_real_snapshot
 from tests.support.spec_changes import HEARTBEAT_200
 
@@ -111,28 +112,23 @@ def all_changes(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for fields in ({}, HEARTBEAT_200):
         write_spec(directory, {**make_spec_data(), **fields})
         build_cluster_in_process(directory)
-    _run(directory, "renew")
+    run_bundlegen(directory, "renew", "cluster.yaml")
     for members in (hosts, hosts[1:]):
         write_spec(directory, {**make_spec_data(), **HEARTBEAT_200, "hosts": members})
         build_cluster_in_process(directory)
-    _run(directory, "replace", "infra1")
-    _run(directory, "rotate-ca")
-    _run(directory, "rotate-ca")
+    run_bundlegen(directory, "replace", "cluster.yaml", "infra1")
+    run_bundlegen(directory, "rotate-ca", "cluster.yaml")
+    run_bundlegen(directory, "rotate-ca", "cluster.yaml")
     write_spec(directory, {**make_spec_data(), **HEARTBEAT_200, "hosts": hosts[1:], "kubernetesVersion": "v1.32.0"})
     build_cluster_in_process(directory)
-    _run(directory, "restore", "--snapshot", "snap.db")
-    _run(directory, "rotate-ca", "--now")
+    run_bundlegen(directory, "restore", "cluster.yaml", "--snapshot", "snap.db")
+    run_bundlegen(directory, "rotate-ca", "cluster.yaml", "--now")
     for name in ("ca.crt", "ca.key"):
         shutil.copy(directory / "pki/prod/ca" / name, directory / name)
     pki = {**make_spec_data()["pki"], "ca": {"certificate": "ca.crt", "key": "ca.key"}}
     write_spec(directory, make_spec_data(pki=pki))
-    _run(directory, "adopt", "--pki", "other")
+    run_bundlegen(directory, "adopt", "cluster.yaml", "--pki", "other")
     return directory / "out/prod"
-
-
-def _run(directory: Path, operation: str, *args: str) -> None:
-    result = run_cli_in_process(directory, operation, "cluster.yaml", *args)
-    assert result.returncode == 0, result.stderr
 
 
 def test_markdown_of_every_operation_fits_ticket_field(all_changes: Path) -> None:
@@ -169,8 +165,8 @@ def test_summary_with_every_optional_row_fits_the_first_sheet(browser: Any, tmp_
     OldRelease(tmp_path / "old").run(["build", "cluster.yaml"], tmp_path)
     members = [(f"staging-etcd{number}", f"10.9.0.{number}") for number in range(5)]
     (tmp_path / "snap.db").write_bytes(make_snapshot_with_writes([], members))
-    _run(tmp_path, "restore", "--snapshot", "snap.db")
-    _run(tmp_path, "rotate-ca", "--now")
+    run_bundlegen(tmp_path, "restore", "cluster.yaml", "--snapshot", "snap.db")
+    run_bundlegen(tmp_path, "rotate-ca", "cluster.yaml", "--now")
     for change in ("2-restore", "3-rotate-ca"):
         browser.get((tmp_path / "out/prod" / change / "change.html").as_uri())
         for paper, (size, _) in PAPER.items():

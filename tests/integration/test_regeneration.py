@@ -12,21 +12,16 @@ from bundlegen.system import clock
 from bundlegen.system.text import format_timestamp
 from tests.older import PREVIOUS_RELEASE, RELEASED_ETCD_IMAGE, OldRelease
 from tests.support import image_archives, records
-from tests.support.builds import make_spec_data, read_tree, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, read_tree, write_spec
+from tests.support.cli import run_bundlegen, type_bundlegen
 from tests.support.frozen import FROZEN_RELEASES, thaw_case, turn_clock_back
 
 ONE_RELEASE = pytest.mark.long("the same test runs daily for one release")
 CREATE = "out/prod/create"
 
 
-def run(directory, command, code=0):
-    result = run_cli_in_process(directory, *command.split())
-    assert result.returncode == code, result.stdout + result.stderr
-    return result
-
-
 def run_json(directory, command, code=0):
-    return json.loads(run(directory, f"{command} --json", code).stdout)
+    return json.loads(run_bundlegen(directory, *command.split(), "--json", expect=code).stdout)
 
 
 def write_receipts(directory, record, **changes):
@@ -78,14 +73,14 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
     assert (built["written"], built["madeBy"], built["issued"]) == (True, __version__, [])
     assert list_fixed_files(built["change"]) == list_fixed_files(original)
     assert read_tree(cluster / "pki/prod/hosts") == keys
-    run(cluster, "verify cluster.yaml --pki pki")
+    type_bundlegen(cluster, "verify cluster.yaml --pki pki")
 
     hosts = run_json(cluster, f"reconcile {CREATE} receipts --pki pki")["hosts"]
     assert [host["payloadDigest"] for host in hosts] == [host["payloadDigest"] for host in original["hosts"]]
     write_receipts(cluster, original, payloadDigest="0" * 64)
     assert {item["fault"] for item in run_json(cluster, f"reconcile {CREATE} receipts", 6)["refused"]} == {"foreign"}
     # The hosts have run the earlier build, which gave them no key to verify a rollback with.
-    assert "(sudo sha256sum " in run(cluster, "withdraw cluster.yaml", 4).stderr
+    assert "(sudo sha256sum " in type_bundlegen(cluster, "withdraw cluster.yaml", 4)
 
     regenerated = read_tree(cluster / CREATE)
     shutil.rmtree(cluster / "out")
@@ -93,33 +88,33 @@ def test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid(cluster):
     assert run_json(cluster, "build cluster.yaml --change create")["warnings"] == others
     assert read_tree(cluster / CREATE) == regenerated
 
-    run(cluster, "verify cluster.yaml --output copy --pki pki")
+    type_bundlegen(cluster, "verify cluster.yaml --output copy --pki pki")
     assert run_json(cluster, "build cluster.yaml --change create --output copy")["madeBy"] == PREVIOUS_RELEASE
     with (cluster / "copy/prod/create/SHA256SUMS").open("a") as file:
         file.write("\n")
-    assert "SHA256SUMS contains an invalid line" in run(cluster, "verify cluster.yaml --output copy", 6).stdout
+    assert "SHA256SUMS contains an invalid line" in type_bundlegen(cluster, "verify cluster.yaml --output copy", 6)
 
 
 @pytest.mark.long("test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid covers the common case")
 def test_change_that_hosts_ran_is_regenerated_only_with_its_original_options(cluster):
     write_receipts(cluster, load_record(cluster / CREATE))
     # Once every host has run the change, a build goes on to the new defaults instead of repeating it.
-    run(cluster, f"reconcile {CREATE} receipts/infra0.json --pki pki", 6)
+    type_bundlegen(cluster, f"reconcile {CREATE} receipts/infra0.json --pki pki", 6)
     assert run_json(cluster, "build cluster.yaml --replace")["written"] is False
-    run(cluster, "build cluster.yaml --ticket CHG1", 4)
+    type_bundlegen(cluster, "build cluster.yaml --ticket CHG1", 4)
     shutil.rmtree(cluster / "out")
-    run(cluster, "build cluster.yaml --ticket CHG1 --replace", 4)
-    run(cluster, "build cluster.yaml --replace")
-    run(cluster, f"reconcile {CREATE} receipts --pki pki")
+    type_bundlegen(cluster, "build cluster.yaml --ticket CHG1 --replace", 4)
+    type_bundlegen(cluster, "build cluster.yaml --replace")
+    type_bundlegen(cluster, f"reconcile {CREATE} receipts --pki pki")
 
 
 @pytest.mark.long("test_deleted_change_is_regenerated_and_earlier_receipts_stay_valid covers the common case")
 def test_adding_a_ticket_keeps_the_earlier_receipts_and_record_valid(cluster):
     write_receipts(cluster, load_record(cluster / CREATE))
     shutil.copytree(cluster / "out", cluster / "copy")
-    run(cluster, "build cluster.yaml --ticket CHG1 --replace")
-    run(cluster, "verify cluster.yaml --output copy --pki pki")
-    run(cluster, f"reconcile {CREATE} receipts --pki pki")
+    type_bundlegen(cluster, "build cluster.yaml --ticket CHG1 --replace")
+    type_bundlegen(cluster, "verify cluster.yaml --output copy --pki pki")
+    type_bundlegen(cluster, f"reconcile {CREATE} receipts --pki pki")
 
 
 @pytest.mark.long("tests/integration/test_no_dead_ends.py regenerates later changes too")
@@ -129,16 +124,16 @@ def test_every_change_of_a_history_is_regenerated(tmp_path, monkeypatch, version
     site, snapshot = thaw_case(version, "history", tmp_path), f"--snapshot sha256:{'5' * 64}"
     (site / "out").rename(site / "copy")
 
-    run(site, "withdraw cluster.yaml")
+    type_bundlegen(site, "withdraw cluster.yaml")
     assert run_json(site, f"restore cluster.yaml {snapshot}")["folder"] == "out/prod/5-restore"
-    run(site, "withdraw cluster.yaml")
+    type_bundlegen(site, "withdraw cluster.yaml")
     for name in ("create", "2-renew", "3-rotate-ca", "4-rotate-ca", "5-restore"):
         original = load_record(site / "copy/prod" / name)
         built = run_json(site, f"build cluster.yaml --change {name}")
         assert list_fixed_files(built["change"]) == list_fixed_files(original)
         write_receipts(site, original)
-        run(site, f"reconcile out/prod/{name} receipts --pki pki")
-        run(site, f"verify out/prod/{name}")
+        type_bundlegen(site, f"reconcile out/prod/{name} receipts --pki pki")
+        type_bundlegen(site, f"verify out/prod/{name}")
         assert run_json(site, f"build cluster.yaml --change {name}")["written"] is False
 
 
@@ -159,11 +154,11 @@ def test_option_or_image_that_a_kept_directory_lacks_fails_until_it_is_replaced(
     signer = "--require-signer ops --allowed-signers signers"
     edits = [f"{original} {option}" for option in (signer, "--extension txt", "--thin", "--seal")]
     for arguments in (*edits, original.replace("9M", "50K"), original.replace("key key", "key other")):
-        run(site, f"build {arguments}", 4)
-    run(site, f"build {original} --encrypt-ca-key", 2)
+        type_bundlegen(site, f"build {arguments}", 4)
+    type_bundlegen(site, f"build {original} --encrypt-ca-key", 2)
     files = image_archives.make_docker_archive_files(RELEASED_ETCD_IMAGE, content=image_archives.make_layer("second"))
     image_archives.write_image_archive(site / "etcd.tar", files)
-    run(site, f"build {original}", 4)
+    type_bundlegen(site, f"build {original}", 4)
     assert read_tree(site / "out") == before
 
     assert run_json(site, f"build {original} {signer} --replace")["outcome"] == "replace"
@@ -180,11 +175,11 @@ def test_first_configure_announces_the_restart_for_a_kubelet_configuration_of_an
     write_spec(site, make_spec_data(1))
     release.run(["build", "cluster.yaml"], site)
     shutil.rmtree(site / "out")
-    run(site, f"{step} cluster.yaml")
+    type_bundlegen(site, f"{step} cluster.yaml")
 
     for keep, restarts in ((3, ["kubelet"]), (4, [])):
         write_spec(site, make_spec_data(1, backup={"keep": keep}))
-        assert ("restarts kubelet" in run(site, "plan cluster.yaml").stdout) == bool(restarts)
+        assert ("restarts kubelet" in type_bundlegen(site, "plan cluster.yaml")) == bool(restarts)
         change = run_json(site, "build cluster.yaml")
         assert [host["restarts"] for host in change["change"]["comparedWith"]["hosts"]] == [restarts]
-        run(site, f"verify {change['folder']}")
+        type_bundlegen(site, f"verify {change['folder']}")

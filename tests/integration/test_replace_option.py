@@ -6,7 +6,8 @@ from unittest.mock import patch
 
 import pytest
 
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.parametrization import LONG
 from tests.support.spec_changes import import_fake_receipts
 
@@ -16,9 +17,7 @@ DAY = 86400
 def run(directory, command, code=0, *, days_later=0):
     word, *options = command.split()
     with patch("time.time", return_value=time.time() + days_later * DAY):
-        result = run_cli_in_process(directory, word, "cluster.yaml", *options)
-    assert result.returncode == code, result.stdout + result.stderr
-    return result
+        return run_bundlegen(directory, word, "cluster.yaml", *options, expect=code)
 
 
 def list_changes(directory):

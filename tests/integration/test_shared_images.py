@@ -13,6 +13,7 @@ from bundlegen.system.clock import now
 from tests.support import image_archives
 from tests.support.builds import run_cli_in_process
 from tests.support.bundle_verification import fatal_findings, fatal_locations, list_findings, rewrite_checksums
+from tests.support.cli import run_bundlegen
 from tests.support.frozen import thaw_case
 
 SHARED_FILE = layout.SHARED_IMAGES_FILE
@@ -29,21 +30,18 @@ def site(tmp_path: Path) -> Path:
     return thaw_case("0.10.0", "shared-images", tmp_path)
 
 
-def run(site: Path, *arguments: str) -> str:
-    result = run_cli_in_process(site, *arguments)
-    assert result.returncode == 0, result.stderr
-    return result.stdout
-
-
 def test_change_is_verified_and_kept(site: Path) -> None:
     assert fatal_findings(site / CHANGE) == []
     assert fatal_findings(site / CHANGE / "infra0.run") == []
-    assert json.loads(run(site, "build", "cluster.yaml", "--change", "create", "--json"))["outcome"] == "keep"
+    assert (
+        json.loads(run_bundlegen(site, "build", "cluster.yaml", "--change", "create", "--json").stdout)["outcome"]
+        == "keep"
+    )
 
 
 def test_next_change_takes_the_images_from_the_file_and_reports_no_other_image(site: Path) -> None:
     (site / "etcd.tar").unlink()
-    run(site, "renew", "cluster.yaml", "--embed-payload")
+    run_bundlegen(site, "renew", "cluster.yaml", "--embed-payload")
     output = run_cli_in_process(site, "diff", CHANGE, "out/prod/2-renew").stdout
     assert "server.crt" in output
     assert "etcd.tar" not in output
@@ -51,7 +49,7 @@ def test_next_change_takes_the_images_from_the_file_and_reports_no_other_image(s
 
 def test_diff_reports_another_image(site: Path) -> None:
     write_image(site, 8000)
-    run(site, "renew", "cluster.yaml")
+    run_bundlegen(site, "renew", "cluster.yaml")
     assert "etcd.tar" in run_cli_in_process(site, "diff", CHANGE, "out/prod/2-renew").stdout
 
 

@@ -22,7 +22,6 @@ from tests.support.builds import (
     call_main,
     make_spec_data,
     read_tree,
-    run_cli_in_process,
     write_spec,
 )
 from tests.support.bundle_verification import (
@@ -32,6 +31,7 @@ from tests.support.bundle_verification import (
     fatal_locations,
     rewrite_checksums,
 )
+from tests.support.cli import run_bundlegen
 from tests.support.parametrization import mark_long_except_sample
 from tests.support.spec_changes import import_fake_receipts
 
@@ -119,8 +119,7 @@ def test_replace_cannot_drop_the_signature_of_a_change_that_a_host_has_run(tmp_p
     write_spec(tmp_path, make_spec_data(1))
     before = read_tree(build_cluster_in_process(tmp_path, "--sign-key", str(generate_ssh_key(tmp_path, "key"))))
     import_fake_receipts(tmp_path, "create", 0)
-    result = run_cli_in_process(tmp_path, "build", "cluster.yaml", "--replace")
-    assert result.returncode == 4
+    run_bundlegen(tmp_path, "build", "cluster.yaml", "--replace", expect=4)
     assert read_tree(tmp_path / "out/prod/create") == before
 
 

@@ -12,6 +12,7 @@ import pytest
 from bundlegen.store import discovery
 from bundlegen.system import clock
 from tests.support.builds import build_cluster_in_process, make_spec_data, run_cli_in_process, write_spec
+from tests.support.cli import run_bundlegen
 
 BUILD = ("build", "cluster.yaml")
 
@@ -57,8 +58,7 @@ def test_wrong_pki_directory_is_refused_with_a_working_hint_to_the_nearby_store(
     before = list_files(parent)
     for command in ("build", "plan"):
         arguments = command_line.replace("ETCD", str(workdir)).replace(" --output elsewhere" * (command == "plan"), "")
-        result = run_cli_in_process(parent / cwd, command, *arguments.split())
-        assert result.returncode == 4
+        result = run_bundlegen(parent / cwd, command, *arguments.split(), expect=4)
         assert hint in result.stderr
     assert list_files(parent) == before
     retry = run_cli_in_process(
@@ -115,8 +115,7 @@ def test_clock_before_the_release_date_is_refused(workdir: Path, monkeypatch: py
 def test_hinted_chmod_command_repairs_all_insecure_modes(workdir: Path, directory_mode: int) -> None:
     for path in (workdir / "pki").rglob("*"):
         path.chmod(directory_mode if path.is_dir() else 0o644)
-    result = run_cli_in_process(workdir, *BUILD)
-    assert result.returncode == 4
+    result = run_bundlegen(workdir, *BUILD, expect=4)
     command = result.stderr.partition("then run: ")[2].rpartition(")")[0]
     subprocess.run(command.split(), cwd=workdir, check=True)
     assert run_cli_in_process(workdir, *BUILD).returncode == 0

@@ -5,7 +5,8 @@ import shutil
 import pytest
 
 from bundlegen.store import history_file, ledger
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, write_spec
+from tests.support.cli import run_bundlegen
 
 
 @pytest.mark.parametrize("remnant", [b"", b"\0\0\0"])
@@ -19,8 +20,7 @@ def test_append_keeps_unterminated_entry(tmp_path, remnant):
 
 def test_build_continues_after_crash_just_before_the_newline(tmp_path):
     def run(*arguments):
-        result = run_cli_in_process(tmp_path, *arguments, "cluster.yaml")
-        assert result.returncode == 0, result.stderr
+        run_bundlegen(tmp_path, *arguments, "cluster.yaml")
 
     write_spec(tmp_path, make_spec_data(1))
     run("build")

@@ -13,6 +13,7 @@ from bundlegen import RELEASE_DATE
 from bundlegen.store import filesystems
 from bundlegen.system import clock
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.cli import run_bundlegen
 
 WSL_OPTIONS = r"rw,noatime,aname=drvfs;path=C:\134;uid=1000;gid=1000;symlinkroot=/mnt/,trans=fd"
 
@@ -33,8 +34,7 @@ def test_slow_clock_is_refused_only_if_certificates_would_nearly_be_expired(
 ):
     moment = datetime.fromisoformat(RELEASE_DATE).replace(tzinfo=UTC) - timedelta(days=days)
     monkeypatch.setattr(clock, "now", lambda: moment)
-    result = run_cli_in_process(workdir, command, "cluster.yaml")
-    assert result.returncode == exit_code, result.stderr
+    result = run_bundlegen(workdir, command, "cluster.yaml", expect=exit_code)
     assert "before the release" in result.stderr
     assert (workdir / "pki").exists() == ((command, exit_code) == ("build", 0))
 
@@ -64,5 +64,4 @@ def test_advice_for_a_store_on_a_windows_drive_works(workdir, tmp_path, monkeypa
     remedy = result.stderr.partition(": run ")[2].partition(", delete the original")[0]
     environment = os.environ | {"HOME": str(tmp_path)}
     subprocess.run(["sh", "-c", f"{remedy} && rm -r pki"], cwd=workdir, env=environment, check=True)
-    result = run_cli_in_process(workdir, command, "cluster.yaml", "--pki", str(tmp_path / "bundlegen-pki"))
-    assert result.returncode == 0, result.stderr
+    result = run_bundlegen(workdir, command, "cluster.yaml", "--pki", str(tmp_path / "bundlegen-pki"))

@@ -6,6 +6,7 @@ import pytest
 
 from tests.support import fault_injection
 from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.cli import type_bundlegen
 from tests.support.shell.host_keys import read_offer
 
 pytestmark = pytest.mark.long("tests/e2e/test_host_keys.py runs enroll.run on real hosts")
@@ -14,12 +15,6 @@ ENV = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin"}
 CLIENT_KEY = "/etc/kubernetes/pki/apiserver-etcd-client.key"
 # The sandbox has neither a cluster nor the kernel settings of a control plane.
 IGNORE_ENVIRONMENT = [word for check in ("etcd", "forwarding", "system") for word in ("--ignore", check)]
-
-
-def bundlegen(directory, *args):
-    result = run_cli_in_process(directory, *args)
-    assert result.returncode == 0, result.stdout + result.stderr
-    return result.stdout + result.stderr
 
 
 def run_file(host, name, *args, expect=0):
@@ -45,7 +40,7 @@ def workstation(host, tmp_path):
         controlPlane={"hosts": [{"name": "cp0", "address": "10.0.1.21"}]},
     )
     write_spec(directory, spec)
-    bundlegen(directory, "enroll", "cluster.yaml")
+    type_bundlegen(directory, "enroll cluster.yaml")
     (script,) = directory.rglob("enroll.run")
     host.put(script)
     host.path("/var/run").symlink_to("/run")
@@ -91,8 +86,8 @@ def test_control_plane_offers_next_keys_even_if_it_was_killed_after_the_commit(h
     for name in ("infra0", "cp0"):
         run_file(host, "enroll.run", "--host", name)
         (workstation / f"{name}.enroll.json").write_text(host.path(f"/media/{name}.enroll.json").read_text())
-        bundlegen(workstation, "enroll", "cluster.yaml", f"{name}.enroll.json")
-    bundlegen(workstation, "build", "cluster.yaml")
+        type_bundlegen(workstation, f"enroll cluster.yaml {name}.enroll.json")
+    type_bundlegen(workstation, "build cluster.yaml")
     create = copy_bundle("create")
     argv = ["/bin/sh", "/media/cp0.run", "--", *IGNORE_ENVIRONMENT]
     killed = fault_injection.run_with_fault(host, argv, "/keys/.new")
@@ -104,7 +99,7 @@ def test_control_plane_offers_next_keys_even_if_it_was_killed_after_the_commit(h
     (workstation / receipt.name).write_bytes(receipt.read_bytes())
     # The exit status reports that the receipt of infra0 is missing.
     run_cli_in_process(workstation, "reconcile", str(create), receipt.name, "--pki", "pki")
-    assert "current keys" not in bundlegen(workstation, "renew", "cluster.yaml", "cp0")
+    assert "current keys" not in type_bundlegen(workstation, "renew cluster.yaml cp0")
     copy_bundle("2-renew")
     run_file(host, "cp0.run", *IGNORE_ENVIRONMENT)
     assert host.path(CLIENT_KEY).stat().st_ino != first_key

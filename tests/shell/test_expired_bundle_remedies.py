@@ -1,8 +1,6 @@
 """Bundles whose certificates expired before they were run."""
 
-import json
 import re
-import shutil
 from contextlib import contextmanager
 from datetime import timedelta
 
@@ -10,7 +8,6 @@ import pytest
 
 from bundlegen.system import clock
 from tests.shell.test_workstation_remedies import OLD_TAG, edit_spec, find_commands, start_site
-from tests.support.builds import run_cli_in_process
 from tests.support.shell.change_payloads import THREE_MEMBERS, replace_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
 from tests.support.shell.hints import DIAGNOSE_HINT
@@ -36,7 +33,7 @@ def operator(host, tmp_path):
     operator = start_site(host, tmp_path / "workstation")
     edit_spec(operator, OLD_TAG)
     with long_ago():
-        operator.type("bundlegen build cluster.yaml")
+        operator.build()
     return operator
 
 
@@ -52,19 +49,13 @@ def test_expired_restore_bundle_is_replaced_by_the_steps_of_diagnose(host, opera
     for path in (operator.directory / "snap.db", host.path("/media/snap.db")):
         path.write_bytes(VALID_SNAPSHOT)
     with long_ago():
-        operator.type("bundlegen restore cluster.yaml --snapshot snap.db")
+        operator.build("restore", "--snapshot", "snap.db")
     assert DIAGNOSE_HINT in operator.run_bundle("2-restore", expect=11).stderr
-    operator.type("bundlegen report cluster.yaml")
-    host.put(operator.directory / "out/prod/report/report.run")
-    assert host.execute("/bin/sh", "/media/report.run", "--", "--write-back").returncode == 0
-    report = shutil.copy(host.path("/media/infra0.report.txt"), operator.directory)
-    result = run_cli_in_process(
-        operator.directory, "diagnose", "cluster.yaml", report, "--snapshot", "snap.db", "--json"
-    )
-    for step in json.loads(result.stdout)["steps"]:
-        if step["place"] == "workstation" and re.match("bundlegen (?!reconcile)", step["command"]):
+    for step in operator.diagnose("--snapshot", "snap.db")["steps"]:
+        if step["place"] == "workstation" and re.search("bundlegen (?!reconcile)", step["command"]):
             operator.type(step["command"])
-    operator.run_bundle("4-restore")
+    [codes] = operator.directory.glob("*-unlock-codes.txt")
+    operator.run_bundle("4-restore", "--unlock-file", host.put(codes, "/root/"))
     assert host.path("/var/lib/etcd/member/snap/db").read_bytes() == DATABASE
 
 
@@ -87,9 +78,9 @@ def test_uninstalled_member_of_a_running_cluster_can_be_replaced(three):
 def test_workstation_continues_a_rotation_after_its_certificates_expired(operator, rounds, remedy):
     with long_ago():
         for option in rounds:
-            operator.type(f"bundlegen rotate-ca cluster.yaml {option}")
+            operator.build("rotate-ca", *option.split())
     for command in remedy:
-        operator.type(f"bundlegen {command} cluster.yaml")
+        operator.run(*command.split())
     assert list(
         operator.directory.glob(f"out/prod/{len(rounds) + len(set(remedy) - {'withdraw'}) + 1}-rotate-ca/*.run")
     )

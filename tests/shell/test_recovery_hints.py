@@ -6,7 +6,8 @@ import shutil
 
 import pytest
 
-from tests.support.builds import make_spec_data, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, replace_payload
 from tests.support.shell.etcd_responses import DATABASE, VALID_SNAPSHOT
 from tests.support.shell.hints import DIAGNOSE_HINT
@@ -185,8 +186,7 @@ def test_restore_with_empty_store_starts_a_new_cluster_from_the_snapshot(host, t
     kubelet = {"binary": "/usr/local/sbin/kubelet", "containerRuntimeEndpoint": runtime}
     write_spec(tmp_path, make_spec_data(1, manifest="rendered", kubelet=kubelet))
     (tmp_path / "snap.db").write_bytes(VALID_SNAPSHOT)
-    result = run_cli_in_process(tmp_path, "restore", "cluster.yaml", "--snapshot", "snap.db")
-    assert result.returncode == 0, result.stderr
+    result = run_bundlegen(tmp_path, "restore", "cluster.yaml", "--snapshot", "snap.db")
     for path in (tmp_path / "snap.db", tmp_path / "out/prod/1-restore/infra0.run"):
         host.put(path)
     result = host.execute("/bin/sh", "/media/infra0.run")

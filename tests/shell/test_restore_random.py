@@ -9,7 +9,8 @@ import random
 
 import pytest
 
-from tests.support.builds import read_host_bundle, run_cli_in_process
+from tests.support.builds import read_host_bundle
+from tests.support.cli import run_bundlegen
 from tests.support.etcd_database import SNAPSHOT_REVISION, make_snapshot
 from tests.support.shell.payload import Payload
 from tests.support.shell.restore import MEMBER_DIR, put_snapshot
@@ -57,8 +58,7 @@ class Workstation:
         self.bundles.append({host: read_host_bundle(change, host).conf for host in MEMBERS})
 
     def _run(self, command, *options):
-        result = run_cli_in_process(self.directory, command, "cluster.yaml", *options)
-        assert result.returncode == 0, result.stderr
+        run_bundlegen(self.directory, command, "cluster.yaml", *options)
 
 
 def make_payload(host, conf):

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import subprocess
 from pathlib import Path
 from typing import Any
 
 from cryptography import x509
 
 from bundlegen import layout
-from tests.support.builds import make_spec_data, read_installed_file, run_cli_in_process, write_spec
+from tests.support.builds import make_spec_data, read_installed_file, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.spec_changes import read_stable_files
 
 
@@ -20,16 +20,14 @@ def write_pki_spec(directory: Path, **pki: Any) -> None:
 
 def run_ok(directory: Path, *args: str) -> str:
     """Run bundlegen, require success, and return its standard output and standard error."""
-    result = run_cli_in_process(directory, *args)
-    assert result.returncode == 0, result.stderr
+    result = run_bundlegen(directory, *args)
     return result.stdout + result.stderr
 
 
 def run_refused(directory: Path, exit_code: int, *args: str) -> str:
     """Run bundlegen, require it to fail without changing any file, and return its standard error."""
     before = read_stable_files(directory)
-    result: subprocess.CompletedProcess[str] = run_cli_in_process(directory, *args)
-    assert result.returncode == exit_code, result.stdout + result.stderr
+    result = run_bundlegen(directory, *args, expect=exit_code)
     assert read_stable_files(directory) == before
     return result.stderr
 

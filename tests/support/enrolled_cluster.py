@@ -12,6 +12,7 @@ from typing import Any
 from bundlegen.pki import host_keys
 from tests.support import enrollment
 from tests.support.builds import make_spec_data, read_host_bundle, run_cli_in_process, write_spec
+from tests.support.cli import run_bundlegen
 from tests.support.enrollment import Keys
 
 HOST_KEYS = {"keys": "host", "encryptionAlgorithm": "ECDSA-P256"}
@@ -33,9 +34,7 @@ class EnrolledCluster:
         write_spec(self.directory, make_spec_data(hosts, **{"pki": HOST_KEYS, **changes}))
 
     def run(self, *args: str, expect: int = 0) -> subprocess.CompletedProcess[str]:
-        result = run_cli_in_process(self.directory, *args)
-        assert result.returncode == expect, result.stdout + result.stderr
-        return result
+        return run_bundlegen(self.directory, *args, expect=expect)
 
     def build(self, command: str = "build", *args: str) -> tuple[Path, str]:
         """Build a change, and return its directory and its warnings about keys."""

@@ -11,6 +11,7 @@ from typing import Any
 
 from tests.e2e.rig import conda_forge
 from tests.support import builds, prerequisites
+from tests.support.cli import run_bundlegen
 
 CURRENT_PACKER = "1.15.1"
 
@@ -26,8 +27,7 @@ def require_current_packer() -> Path:
 def generate_packer_templates(directory: Path, *args: str, **changes: Any) -> Path:
     """Generate the templates and a fake change with a base.run, and return the template directory."""
     builds.write_spec(directory, {**builds.make_spec_data(), **changes})
-    result = builds.run_cli_in_process(directory, "packer", "cluster.yaml", *args)
-    assert result.returncode == 0, result.stderr
+    run_bundlegen(directory, "packer", "cluster.yaml", *args)
     [templates] = (directory / "out").glob("*/packer")
     write_fake_change(templates.parent / "create", {"base.run": b"exit 0\n"})
     return templates

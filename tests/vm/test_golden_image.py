@@ -14,7 +14,8 @@ import pytest
 from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.commands import SYSTEM_PATH, run
 from tests.e2e.rig.keeper import Keeper
-from tests.support.e2e.clusters import BuiltCluster, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster
 from tests.vm.rig import drives, qemu
 from tests.vm.rig.cluster import NAME, Client, build_cluster
 from tests.vm.rig.machine import TIME_LIMIT, Machine
@@ -62,7 +63,7 @@ def _get_checksum(path: Path) -> str:
 def test_packer_builds_the_unchanged_qemu_template(
     cluster: BuiltCluster, keeper: Keeper, system: SystemDisk, with_binaries: bool
 ) -> None:
-    run_bundlegen(["packer", "cluster.yaml"], cluster.directory)
+    run_bundlegen(cluster.directory, "packer", "cluster.yaml")
     directory = _get_template_dir(cluster)
     run(["bash", "scripts/seed.sh", "seed"], cwd=directory)
     # An overlay stands in for the cloud image, so that Packer does not have to checksum the whole disk.

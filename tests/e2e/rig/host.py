@@ -181,7 +181,7 @@ class Host:
     def type(self, command: str) -> subprocess.CompletedProcess[str]:
         """Run a shell command with sudo in the drive's directory."""
         self.path(self.drive).mkdir(exist_ok=True)
-        return self.sudo(["sh", "-c", command], cwd=self.drive, check=False, timeout=400)
+        return self.sudo(["sh", "-c", command], cwd=self.drive, check=False, timeout=600)
 
     def start(self, argv: Sequence[str], **options: object) -> subprocess.Popen[str]:
         """Start a command on the host without waiting for it. ``options`` are passed to subprocess.Popen."""

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from bundlegen.record.files import load_change_record
 from bundlegen.record.procedure import Action
 from tests.e2e.rig.host import Host
-from tests.support.builds import run_cli_in_process
+from tests.support.cli import run_bundlegen
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_host
 from tests.support.e2e.record_commands import COMMAND_TIMEOUT, parse_record_commands
 from tests.support.manual import adapt_host_block
@@ -48,10 +48,8 @@ def follow_rollback_plan(change: BuiltCluster, hosts: Mapping[str, Host]) -> Non
             _run_on(hosts[command.host], adapt_host_block(command.line, USB_DIR))
     reconcile, withdraw = re.findall(r"On the workstation, run: `bundlegen ([^`]*)`", plan)
     if drive := collect_receipts(change, hosts):
-        result = run_cli_in_process(change.directory, *shlex.split(re.sub(r"/mnt/usb/\S+", drive, reconcile)))
-        assert result.returncode == INCOMPLETE, result.stdout + result.stderr
-    result = run_cli_in_process(change.directory, *shlex.split(withdraw))
-    assert result.returncode == 0, result.stdout + result.stderr
+        run_bundlegen(change.directory, *shlex.split(re.sub(r"/mnt/usb/\S+", drive, reconcile)), expect=INCOMPLETE)
+    run_bundlegen(change.directory, *shlex.split(withdraw))
 
 
 def collect_receipts(change: BuiltCluster, hosts: Mapping[str, Host]) -> str:

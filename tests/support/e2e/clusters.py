@@ -14,7 +14,8 @@ from tests.e2e.rig import etcd_image, images
 from tests.e2e.rig.cgroups import cgroups_are_v2
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session
-from tests.support.builds import run_cli_in_process
+from tests.support.cli import run_bundlegen
+from tests.support.operator import Operator
 
 GUIDE_ADDRESSES = ("10.0.0.6", "10.0.0.7", "10.0.0.8")
 USB_DIR = Host.drive
@@ -51,7 +52,7 @@ class BuiltCluster:
         and ``built_by`` (a function that is called with the arguments and the directory instead of this bundlegen).
         """
         options: Sequence[str] = spec.pop("build_options", ())
-        build: Callable[[Sequence[str], Path], object] = spec.pop("built_by", run_bundlegen)
+        build: Callable[[Sequence[str], Path], object] = spec.pop("built_by", _build_with_this_version)
         hosts = tuple(ClusterHost(f"infra{index}", address) for index, address in enumerate(addresses))
         minor = int(version.split(".")[1])
         kubelet = dict(spec.pop("kubelet", {}))
@@ -77,51 +78,37 @@ class BuiltCluster:
     def edit_and_build(self, **spec: Any) -> Self:
         """Replace top-level fields of the specification, and build the resulting change."""
         self.edit(**spec)
-        return self._build_change("build", "cluster.yaml")
+        return self._build_change("build")
 
     def restore(self, snapshot: Path | str) -> Self:
         """Build a change that restores the cluster from ``snapshot``."""
-        return self._build_change("restore", "cluster.yaml", "--snapshot", str(snapshot))
+        return self._build_change("restore", "--snapshot", str(snapshot))
 
     def renew(self, *args: str) -> Self:
         """Build a renewal, with optional extra arguments."""
-        return self._build_change("renew", "cluster.yaml", *args)
+        return self._build_change("renew", *args)
 
     def build_next(self, *args: str) -> Self:
         """Build the change for the current specification, with optional extra arguments."""
-        return self._build_change("build", "cluster.yaml", *args)
+        return self._build_change("build", *args)
 
     def replace_member(self, host: str, *args: str) -> Self:
         """Build a change that replaces the member on ``host``, with optional extra arguments."""
-        return self._build_change("replace", "cluster.yaml", host, *args)
+        return self._build_change("replace", host, *args)
 
     def rotate_ca(self, *args: str) -> Self:
         """Build the next round of a CA rotation, with optional extra arguments."""
-        return self._build_change("rotate-ca", "cluster.yaml", *args)
+        return self._build_change("rotate-ca", *args)
 
     def with_change(self, change: str) -> Self:
         """Return a copy that refers to an existing change."""
         return replace(self, change_name=change)
 
     def import_receipts(self, hosts: Mapping[str, Host]) -> None:
-        """Import each host's newest install receipt, and those of any later `link`, into the store."""
-        files = []
-        for name, host in hosts.items():
-            receipt_dir = host.path(f"/var/lib/bundlegen/{self.name}/receipts")
-            install = max(receipt_dir.glob("*-install.json"))
-            files.append(self.directory / f"{self.change_name}-{name}.json")
-            files[-1].write_bytes(install.read_bytes())
-            for link in sorted(receipt_dir.glob("*-link.json")):
-                if link > install:
-                    files.append(self.directory / link.name)
-                    files[-1].write_bytes(link.read_bytes())
-        run_bundlegen(["reconcile", str(self.change_dir), *map(str, files), "--pki", "pki"], self.directory)
+        Operator(self.directory, hosts.values(), self.name).import_receipts(self.change_name)
 
     def _build_change(self, *args: str) -> Self:
-        before = set(self.change_dir.parent.iterdir())
-        run_bundlegen(args, self.directory)
-        (new_change,) = set(self.change_dir.parent.iterdir()) - before
-        return replace(self, change_name=new_change.name)
+        return self.with_change(Operator(self.directory, cluster=self.name).build(*args))
 
     @property
     def change_dir(self) -> Path:
@@ -141,13 +128,8 @@ class BuiltCluster:
         return ",".join(self.endpoint(index) for index in range(len(self.hosts)))
 
 
-def run_bundlegen(arguments: Sequence[str], cwd: Path) -> subprocess.CompletedProcess[str]:
-    """Run bundlegen and assert success. BUNDLEGEN_PROGRAM can name a single-file executable to test."""
-    result = run_cli_in_process(cwd, *arguments)
-    assert result.returncode == 0, (
-        f"bundlegen {' '.join(arguments)}: exit {result.returncode}\n{result.stdout}{result.stderr}"
-    )
-    return result
+def _build_with_this_version(arguments: Sequence[str], directory: Path) -> None:
+    run_bundlegen(directory, *arguments)
 
 
 def copy_bundle_to_host(host: Host, bundle: Path, directory: str = USB_DIR) -> str:

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import os
 import re
 import shlex
 import shutil
-import subprocess
-import sys
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -27,11 +24,11 @@ from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session, at_once
 from tests.e2e.rig.writer import Writer, keys_of
 from tests.support import company_pki
-from tests.support.builds import make_environment
 from tests.support.e2e import control_planes
 from tests.support.e2e.bare_hosts import boot_bare_hosts, release_spec_fields
 from tests.support.e2e.running_cluster import HEALTH, assert_clean
 from tests.support.e2e.site_preparation import prepare_for_recovery_step
+from tests.support.operator import Operator
 
 MEMBERS = {"db1": "10.0.0.41", "db2": "10.0.0.42", "db3": "10.0.0.43"}
 CONTROL_PLANE = {"cp1": "10.0.0.21"}
@@ -44,36 +41,35 @@ STOP_ETCD = (
     f"timeout 20 sh -c '{_WAIT_FOR_EXIT}' || pkill -KILL -x etcd; {_WAIT_FOR_EXIT}"
 )
 CODE_FILES = "*-unlock-codes.txt"  # The steps of a diagnosis write these. No other code is typed during them.
-SECRETS = "--sign-key key --ca-passphrase-file passphrase"
+SECRETS = {"--sign-key": "key", "--ca-passphrase-file": "passphrase"}
 SIGNER = "ops"
 WRITING_SECONDS = 1
 """How long the writer runs before the failure, so that there are recent writes to lose."""
 
 
-@dataclass
-class DiagnosedSite:
-    """Binaries, host keys, an encrypted intermediate CA, signatures, the CIS profile and a control plane.
+class DiagnosedSite(Operator):
+    """The operator of a site with binaries, host keys, an encrypted intermediate CA, signatures and the CIS profile.
 
     Attributes:
         machines: Every running machine, by the name under which it was booted.
         has_recovered: Whether a recovery has passed all its checks.
     """
 
-    directory: Path
-    session: Session
     machines: dict[str, Host]
-    ca: Any
-    has_recovered: bool = False
+
+    def __init__(self, directory: Path, session: Session, machines: Iterable[Host], ca: Any) -> None:
+        super().__init__(directory, machines, "shop")
+        self.session, self.ca, self.has_recovered = session, ca, False
 
     @classmethod
     def create(
         cls, directory: Path, session: Session, binaries: Binaries, *, has_control_plane: bool = True
     ) -> DiagnosedSite:
         site = cls.prepare(directory, session, binaries, has_control_plane=has_control_plane)
-        at_once([partial(site.run_bundle, name, "create") for name in MEMBERS])
+        at_once([partial(site.apply_change, name, "create") for name in MEMBERS])
         if has_control_plane:
             site.on("cp1", "sysctl -w net.ipv4.ip_forward=1")
-            site.run_bundle("cp1", "create")
+            site.apply_change("cp1", "create")
             site.on("cp1", f"kubeadm init --config /etc/kubernetes/kubeadmcfg.yaml {control_planes.SKIP_ADDONS}")
         return site
 
@@ -104,22 +100,16 @@ class DiagnosedSite:
             del spec["controlPlane"]
         (directory / "cluster.yaml").write_text(yaml.safe_dump(spec, sort_keys=False))
         addresses = [*MEMBERS.items(), *(CONTROL_PLANE.items() if has_control_plane else ())]
-        site = cls(directory, session, boot_bare_hosts(session, addresses), ca)
+        site = cls(directory, session, boot_bare_hosts(session, addresses).values(), ca)
+        site.secrets = SECRETS
         site.collect_reports()
-        site.type("bundlegen enroll cluster.yaml reports")
-        site.type(f"bundlegen build cluster.yaml --thin {SECRETS}")
+        site.run("enroll", "reports")
+        site.build("build", "--thin")
         return site
-
-    @property
-    def spec(self) -> dict[str, Any]:
-        return yaml.safe_load((self.directory / "cluster.yaml").read_text())
 
     @property
     def endpoints(self) -> list[str]:
         return [f"https://{host['address']}:2379" for host in self.spec["hosts"]]
-
-    def edit(self, **fields: Any) -> None:
-        (self.directory / "cluster.yaml").write_text(yaml.safe_dump(self.spec | fields, sort_keys=False))
 
     def export_ca(self) -> None:
         """Write the CA's file again, encrypted with the current content of the passphrase file."""
@@ -130,20 +120,6 @@ class DiagnosedSite:
         """Replace the CA's file with one that has a new certificate for the same key."""
         self.ca = company_pki.make_ca("etcd CA", company_pki.ROOT_CA, key=self.ca.key, days=days)
         self.export_ca()
-
-    def type(self, command: str, exit_codes: Sequence[int] = (0,), **variables: str) -> str:
-        """Run a shell command on the workstation, and return its standard output."""
-        environment = make_environment(HOME=str(self.directory), **variables)
-        environment["PATH"] = f"{Path(sys.executable).parent}{os.pathsep}{environment['PATH']}"
-        result = subprocess.run(
-            ["bash", "-c", command], cwd=self.directory, env=environment, capture_output=True, text=True, check=False
-        )
-        assert result.returncode in exit_codes, f"{command}: exit {result.returncode}\n{result.stdout}{result.stderr}"
-        return result.stdout
-
-    def build(self, command: str, **variables: str) -> str:
-        """Build a change with a command such as ``renew cluster.yaml``, and return its name."""
-        return Path(json.loads(self.type(f"bundlegen {command} {SECRETS} --json", **variables))["folder"]).name
 
     def on(self, machine: str, command: str, exit_codes: Sequence[int] = (0,), typed: str | None = None) -> str:
         """Run a shell command on a machine, in root's home directory, and return its output."""
@@ -163,7 +139,7 @@ class DiagnosedSite:
         for file in (directory / f"{name}.run", *directory.glob("SHA256SUMS*"), *directory.glob("payload*")):
             self.machines[name].put(file)
 
-    def run_bundle(self, name: str, change: str, arguments: str = "") -> str:
+    def apply_change(self, name: str, change: str, arguments: str = "") -> str:
         self.copy_change(name, change)
         return self.on(name, format_bundle_command(f"{name}.run", arguments))
 
@@ -180,25 +156,9 @@ class DiagnosedSite:
         machine.spec = replace(machine.spec, machine=f"{machine.spec.machine}+")
         machine.reset()
 
-    def collect_reports(self, *, keeps_earlier: bool = False) -> None:
-        """Run report.run on every machine, and put what it writes into a new directory in ``reports/``."""
-        self.type("bundlegen report cluster.yaml --sign-key key")
-        if not keeps_earlier:
-            shutil.rmtree(self.directory / "reports", ignore_errors=True)
-        directory = self.directory / "reports" / str(time.time_ns())
-
-        def visit(name: str) -> None:
-            self.machines[name].put(self.directory / "out/shop/report/report.run")
-            self.on(name, "rm -rf /root/report; mkdir /root/report && sh report.run -- --output /root/report")
-            shutil.copytree(self.machines[name].path("/root/report"), directory / name)
-
-        at_once([partial(visit, name) for name in self.machines])
-
-    def diagnose(self, options: str = "", *, keeps_earlier: bool = False) -> dict[str, Any]:
-        self.collect_reports(keeps_earlier=keeps_earlier)
-        return json.loads(self.type(f"bundlegen diagnose cluster.yaml reports {options} {SECRETS} --json", (0, 6)))
-
-    def follow(self, diagnosis: Mapping[str, Any], by_hand: Callable[[Mapping[str, Any]], None] | None = None) -> None:
+    def follow_diagnosis(
+        self, diagnosis: Mapping[str, Any], by_hand: Callable[[Mapping[str, Any]], None] | None = None
+    ) -> None:
         """Execute every step. ``by_hand`` does those that have no command."""
         steps = [step for step in diagnosis["steps"] if step["place"] in ("workstation", "host")]
         places = [step["address"] for step in steps]
@@ -249,9 +209,9 @@ class DiagnosedSite:
         with Writer(self.session, self.endpoints[:1], credentials, may_lose_writes=True) as writer:
             time.sleep(WRITING_SECONDS)
             yield
-            diagnosis = self.diagnose(options)
+            diagnosis = self.diagnose(*options.split())
             assert (diagnosis["outcome"], diagnosis["strategy"]) == ("recoverable", strategy), diagnosis
-            self.follow(diagnosis, by_hand)
+            self.follow_diagnosis(diagnosis, by_hand)
             keys_of(self.machines["db1"], credentials)
             writer.endpoints(self.endpoints)
         print(f"{writer.report.acknowledged} writes acknowledged, {len(writer.report.lost)} lost")

@@ -10,15 +10,15 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.session import Session, at_once
 from tests.e2e.rig.writer import Writer, keys_of
 from tests.support import fault_injection
-from tests.support.e2e.clusters import USB_DIR, BuiltCluster, copy_bundle_to_host, run_bundle, run_bundlegen
+from tests.support.cli import run_bundlegen
+from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host, run_bundle
 from tests.support.e2e.fault_recovery import kill_installer
 from tests.support.e2e.running_cluster import HEALTH, PKI
+from tests.support.operator import Operator
 from tests.support.private_key_scan import find_private_keys
 
 HOST_KEYS = {"keys": "host", "encryptionAlgorithm": "ECDSA-P256"}
@@ -57,11 +57,14 @@ class HostKeyCluster:
     @property
     def members(self) -> dict[str, str]:
         """The address of each member in the specification."""
-        spec = yaml.safe_load((self.change.directory / "cluster.yaml").read_text())
-        return {host["name"]: host["address"] for host in spec["hosts"]}
+        return {host["name"]: host["address"] for host in self._operator.spec["hosts"]}
+
+    @property
+    def _operator(self) -> Operator:
+        return Operator(self.change.directory, self.hosts.values(), self.change.name)
 
     def run_bundlegen(self, *args: str) -> str:
-        result = run_bundlegen(args, self.change.directory)
+        result = run_bundlegen(self.change.directory, *args)
         self.output.append(result.stdout + result.stderr)
         return self.output[-1]
 
@@ -76,22 +79,10 @@ class HostKeyCluster:
         return output
 
     def enroll(self, *names: str, is_ready: bool = True) -> None:
-        """Run enroll.run on these hosts, import their files, and compare the fingerprints.
-
-        If ``is_ready`` is true, no check may fail.
-        """
-        self.run_bundlegen("enroll", "cluster.yaml")
-        (script,) = self.change.directory.glob("out/*/*/enroll.run")
-        runs = [run_bundle(self.hosts[name], script, "--output", USB_DIR) for name in names]
-        for name in names:
-            file = f"{name}.enroll.json"
-            (script.parent / file).write_text(self.hosts[name].read(f"{USB_DIR}/{file}"))
-        imported = self.run_bundlegen("enroll", "cluster.yaml", *(f"{script.parent}/{n}.enroll.json" for n in names))
-        for name, run in zip(names, runs, strict=True):
+        """Enroll hosts. If ``is_ready`` is true, no check may fail."""
+        for name, run in self._operator.enroll(*names).items():
             self._record_run(name, run.stdout + run.stderr)
             assert not is_ready or "not ready" not in run.stderr, run.stdout
-            (fingerprint,) = re.findall(r"^Key fingerprint: (\S+)$", run.stdout, re.MULTILINE)
-            assert re.search(rf"^{name} +{fingerprint} ", imported, re.MULTILINE), imported
 
     def run(self, name: str, *args: str, expect: int = 0) -> str:
         """Run a host's bundle of the newest change, and return its output."""
@@ -117,13 +108,7 @@ class HostKeyCluster:
         self.host_keys |= {file.read_bytes() for file in self.hosts[name].path(f"{self.state_dir}/keys").glob("*.key")}
 
     def import_receipts(self) -> None:
-        """Copy all receipts to the workstation, and import those of the newest change."""
-        directory = self.change.directory / f"receipts-{self.change.change_name}"
-        directory.mkdir()
-        for bundle in self.change.change_dir.glob("*.run"):
-            for receipt in self.hosts[bundle.stem].path(f"{self.state_dir}/receipts").glob("*.json"):
-                (directory / receipt.name).write_bytes(receipt.read_bytes())
-        self.run_bundlegen("reconcile", str(self.change.change_dir), str(directory), "--pki", "pki")
+        self.output.append(self._operator.import_receipts(self.change.change_name))
 
     def read_installed_keys(self) -> set[bytes]:
         """Return the private keys with which the hosts connect to etcd or serve it."""

@@ -5,11 +5,10 @@ from __future__ import annotations
 import base64
 import json
 import re
-import shutil
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from itertools import groupby
 from pathlib import Path
@@ -25,11 +24,12 @@ from tests.e2e.rig.session import Session, at_once
 from tests.support import company_pki
 from tests.support.e2e import control_planes
 from tests.support.e2e.bare_hosts import release_spec_fields
-from tests.support.e2e.clusters import USB_DIR, run_bundlegen
+from tests.support.e2e.clusters import USB_DIR
 from tests.support.e2e.control_planes import CONTROL_PLANE_ADDRESSES, ENDPOINT_NAME
 from tests.support.e2e.old_cluster import ENCRYPTION_SETTINGS, KUBECTL, OldCluster
 from tests.support.e2e.record_commands import PrintedCommand, parse_record_commands, run_as_printed
 from tests.support.e2e.running_cluster import HEALTH
+from tests.support.operator import Operator
 
 MEMBERS = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8"}
 ETCDCTL = "/usr/local/sbin/bundlegen-etcdctl"
@@ -54,10 +54,17 @@ class Move:
     directory: Path
     service_host: str = ""
     change: Path = Path()
+    secrets: dict[str, str] = field(default_factory=dict)
 
     @property
     def hosts(self) -> dict[str, Host]:
         return {**self.members, **self.old.hosts}
+
+    @property
+    def operator(self) -> Operator:
+        operator = Operator(self.directory, self.hosts.values(), "moved")
+        operator.secrets = self.secrets
+        return operator
 
     def write_spec(self, api_server: dict[str, Any], **fields: Any) -> None:
         control_plane = {
@@ -75,13 +82,9 @@ class Move:
         }
         (self.directory / "cluster.yaml").write_text(yaml.safe_dump(spec | fields))
 
-    def bundlegen(self, *arguments: str) -> str:
-        return run_bundlegen(arguments, self.directory).stdout
-
     def build(self, command: str, *options: str) -> None:
         """Build a change, and copy its files to the hosts."""
-        output = self.bundlegen(command, "cluster.yaml", "--json", *options)
-        self.change = self.directory / json.loads(output)["folder"]
+        self.change = self.operator.locate(self.operator.build(command, *options))
         for name, host in self.hosts.items():
             for pattern in (f"{name}.run", "SHA256SUMS*", "payload*"):
                 for file in self.change.glob(pattern):
@@ -192,8 +195,8 @@ class Move:
 
 def describe_site_with_every_feature(
     move: Move, binaries: Binaries, api_server: dict[str, Any] = ENCRYPTION_SETTINGS
-) -> list[str]:
-    """Write the specification, and return the options that every build needs."""
+) -> None:
+    """Write the specification, and the secrets that every build needs."""
     directory = move.directory
     company_pki.write_private_file(directory / "passphrase", f"{company_pki.PASSPHRASE}\n")
     ca = company_pki.write_pkcs12(directory / "ca.p12", company_pki.make_ca("etcd CA", company_pki.ROOT_CA))
@@ -210,16 +213,4 @@ def describe_site_with_every_feature(
         profile="cis",
         **release_spec_fields(binaries, directory / "downloads", etcd_suite=control_planes.ETCD_SUITE),
     )
-    return ["--sign-key", "key", "--ca-passphrase-file", "passphrase"]
-
-
-def enroll(move: Move) -> None:
-    move.bundlegen("enroll", "cluster.yaml", "--sign-key", "key")
-
-    def visit(name: str) -> None:
-        host = move.hosts[name]
-        host.exec(["sh", host.put(move.directory / "out/moved/enroll/enroll.run")], cwd="/root", timeout=400)
-        shutil.copy(host.path(f"/root/{name}.enroll.json"), move.directory)
-
-    at_once([partial(visit, name) for name in move.hosts])
-    move.bundlegen("enroll", "cluster.yaml", *(f"{name}.enroll.json" for name in move.hosts))
+    move.secrets = {"--sign-key": "key", "--ca-passphrase-file": "passphrase"}
