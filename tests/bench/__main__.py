@@ -7,7 +7,6 @@ Options:
   --release VERSION  Measure an earlier release, such as 0.8.0, with today's benchmarks.
 
 Without a PART, all parts run. Arguments of a part follow a colon, as in kubernetes:power-cut,reboot or move-in:200,1.
-The part commands always compares with the latest release, as in commands:small,payload.
 
 Most comparisons are the median of several alternating runs, so that a busy machine slows both sides. Ratios are given
 for wall-clock time and for CPU time, which is more reliable on a busy machine. Nothing is asserted.

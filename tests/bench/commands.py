@@ -1,4 +1,4 @@
-"""The time and memory of every command on sites of several shapes, compared with the latest release in the same run.
+"""The time and memory of every command on sites of several shapes.
 
 Name sites to limit the run, as in ``commands:payload,history``. With ``tiny`` among them, all sites are shrunk.
 """
@@ -7,14 +7,13 @@ from __future__ import annotations
 
 import json
 import shutil
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
 from bundlegen import layout
-from tests import older
 from tests.bench import workstation_site as files
-from tests.bench.timing import Usage, measure, write_release_program
+from tests.bench.timing import Usage, measure
 from tests.bench.workstation_site import Shape
 from tests.support.builds import BUNDLEGEN_ARGV
 from tests.support.sites import SIGNER
@@ -26,65 +25,47 @@ TEST_ON: Final = "restore --test-on"
 
 
 class Row(NamedTuple):
-    """A site, the commands to time on it (by default all), and the aims for their elapsed time against the release."""
+    """A site, and the commands to time on it, by default all."""
 
     shape: Shape
     commands: tuple[str, ...] = ()
-    aims: dict[str, str] = {}  # noqa: RUF012
 
 
 LARGE: Final = Shape(9, 5, changes=60, archived=60)
-PAYLOAD_AIMS: Final = {
-    "verify": "0.2",
-    "diff": "0.2",
-    "audit": "0.2",
-    FIRST_BUILD: "0.4",
-    "payload": "0.4",
-    TEST_ON: "0.4",
-}
-HISTORY_AIMS: Final = {"diagnose": "0.15", LATER_BUILD: "0.4", "plan": "0.4", "reconcile": "0.4"}
+PAYLOAD_COMMANDS: Final = (FIRST_BUILD, "verify", "diff", "audit", "payload", TEST_ON, "renew")
+HISTORY_COMMANDS: Final = (LATER_BUILD, "diagnose", "plan", "reconcile", "status")
 SITES: Final = {
     "small": Row(Shape(3, is_protected=False)),
-    "large": Row(LARGE, aims={AUDIT_ALL: "100 MiB"}),
-    "history": Row(LARGE._replace(changes=600, archived=1), (*HISTORY_AIMS, "status"), HISTORY_AIMS),
-    "hosts": Row(Shape(90, 50, "ECDSA-P256"), (FIRST_BUILD, LATER_BUILD, "plan", "verify"), {LATER_BUILD: "0.5"}),
-    "payload": Row(Shape(9, megabytes=265), (*PAYLOAD_AIMS, "inspect", "extract", "renew"), PAYLOAD_AIMS),
+    "large": Row(LARGE),
+    "history": Row(LARGE._replace(changes=600, archived=1), HISTORY_COMMANDS),
+    "hosts": Row(Shape(90, 50, "ECDSA-P256"), (FIRST_BUILD, LATER_BUILD, "plan", "verify")),
+    "payload": Row(Shape(9, megabytes=265), (*PAYLOAD_COMMANDS, "inspect", "extract")),
     # Nothing was tuned to this one. If you tune to it, give it another shape.
     "other": Row(
         Shape(5, 12, "ECDSA-P256", 200, 3, 20, 150, is_image_heavy=True, network="fd00::{}:{}", profile="cis"),
-        (*PAYLOAD_AIMS, *HISTORY_AIMS, AUDIT_ALL, "status", "renew", "replace"),
+        (*PAYLOAD_COMMANDS, *HISTORY_COMMANDS, AUDIT_ALL, "replace"),
     ),
 }
 
 
 def main(work: Path, *words: str) -> None:
-    """Print a Markdown table with one row for each site and command. The two programs take turns."""
+    """Print a Markdown table with one row for each site and command."""
     names = [word for word in words if word != "tiny"] or list(SITES)
     if unknown := set(names) - SITES.keys():
         raise ValueError(f"unknown site {', '.join(sorted(unknown))}; choose from {', '.join(SITES)}")
-    release = list(older.RELEASE_COMMITS)[-1]
-    programs = (BUNDLEGEN_ARGV, [str(write_release_program(release, work / "release"))])
-    print_header(
-        "Site", "Command", "Elapsed s", "CPU s", "MiB", f"{release}: elapsed s", "CPU s", "MiB", "Ratio", "Aim"
-    )
+    print_header("Site", "Command", "Elapsed s", "CPU s", "MiB")
     for name in names:
-        shape, commands, aims = SITES[name]
+        shape, commands = SITES[name]
         shape = shape.shrink() if "tiny" in words else shape
-        sites = (work / name / "current", work / name / "release")
-        files.write_inputs(sites[0], shape)
-        shutil.copytree(*sites)
-        runs = [time_commands(program, site, shape, commands) for program, site in zip(programs, sites, strict=True)]
-        for (command, ours), (_, theirs) in zip(*runs, strict=True):
-            ratio = f"{ours.wall / theirs.wall:.2f}"
-            print_row(name, command, *format_usage(ours), *format_usage(theirs), ratio, aims.get(command, ""))
+        files.write_inputs(work / name, shape)
+        for command, usage in time_commands(work / name, shape, commands):
+            print_row(name, command, *format_usage(usage))
         if shape.megabytes:
-            print_payload_baselines(name, *sites)
+            print_payload_baselines(name, work / name)
         shutil.rmtree(work / name)
 
 
-def time_commands(
-    program: Sequence[str], site: Path, shape: Shape, wanted: Collection[str] = ()
-) -> Iterator[tuple[str, Usage]]:
+def time_commands(site: Path, shape: Shape, wanted: Collection[str] = ()) -> Iterator[tuple[str, Usage]]:
     """Lead a site through its life, and yield what each of the ``wanted`` commands has used, by default of all."""
 
     def run(
@@ -92,13 +73,13 @@ def time_commands(
     ) -> Iterator[tuple[str, Usage]]:
         is_wanted = bool(label) and (not wanted or label in wanted)
         if is_wanted or is_needed:
-            usage = measure([*program, *command.split()], site, statuses)
+            usage = measure([*BUNDLEGEN_ARGV, *command.split()], site, statuses)
             if is_wanted:
                 yield label, usage
 
     def run_and_withdraw(label: str, command: str) -> Iterator[tuple[str, Usage]]:
         for result in run(label, f"{command} {options}"):
-            measure([*program, "withdraw", "cluster.yaml"], site)
+            measure([*BUNDLEGEN_ARGV, "withdraw", "cluster.yaml"], site)
             yield result
 
     secrets = "--ca-passphrase-file passphrase --sign-key key" if shape.is_protected else ""
@@ -151,21 +132,16 @@ def time_commands(
         yield from run("adopt", "adopt adopted.yaml --pki other-pki --output other-out")
 
 
-def print_payload_baselines(name: str, site: Path, release_site: Path) -> None:
+def print_payload_baselines(name: str, site: Path) -> None:
     """Print what standard tools need for one pass over the files, and the size of a bundle with the payload."""
     record = json.loads((site / "out/prod/create/change.json").read_text())
     names = [host["bundle"] for host in record["hosts"]] + [layout.PAYLOAD_FILE] * bool(record["payload"])
     checksums = measure(["sha256sum", *names], site / "out/prod/create")
-    print_row(name, "baseline: sha256sum of the first change", *format_usage(checksums), *[""] * 5)
+    print_row(name, "baseline: sha256sum of the first change", *format_usage(checksums))
     measure(["sh", "-ec", "for file in downloads/*; do gzip -dcf $file; done > plain"], site)
-    print_row(name, "baseline: gzip of the payload", *format_usage(measure(["gzip", "-c", "plain"], site)), *[""] * 5)
-    ours, theirs = (
-        max((directory / "out/prod/create" / file).stat().st_size for file in names) / (1 << 20)
-        for directory in (site, release_site)
-    )
-    print_row(
-        name, "size of the largest file", "", "", f"{ours:.1f}", "", "", f"{theirs:.1f}", f"{ours / theirs:.3f}", "1.05"
-    )
+    print_row(name, "baseline: gzip of the payload", *format_usage(measure(["gzip", "-c", "plain"], site)))
+    largest = max((site / "out/prod/create" / file).stat().st_size for file in names) / (1 << 20)
+    print_row(name, "size of the largest file", "", "", f"{largest:.1f}")
 
 
 def format_usage(usage: Usage) -> tuple[str, str, str]:

@@ -13,7 +13,6 @@ from bundlegen.store.history_file import HISTORY_FILE
 from tests.bench.commands import AUDIT_ALL, FIRST_BUILD, LATER_BUILD, print_header, print_row, time_commands
 from tests.bench.timing import Usage
 from tests.bench.workstation_site import Shape, write_inputs
-from tests.support.builds import BUNDLEGEN_ARGV
 
 BASE: Final = Shape(9, 5, "ECDSA-P256", changes=60, archived=2)
 FACTORS: Final = {"hosts": ("members", "control_planes"), "changes": ("changes", "archived"), "receipts": ("receipts",)}
@@ -51,7 +50,7 @@ def main(work: Path, *words: str) -> None:
 def measure_site(site: Path, shape: Shape) -> tuple[dict[str, Usage], int]:
     """Return what each command uses on a new site, and the size of its history."""
     write_inputs(site, shape)
-    usages = dict(time_commands(BUNDLEGEN_ARGV, site, shape, COMMANDS))
+    usages = dict(time_commands(site, shape, COMMANDS))
     size = (site / "pki/prod" / HISTORY_FILE).stat().st_size
     shutil.rmtree(site)
     return usages, size
