@@ -100,7 +100,7 @@ def test_new_machine_lost_as_a_learner(intact_sites, session, binaries, tmp_path
     with site.recovering("repair", "--lost db4"):
         site.edit(hosts=[*members, {"name": "db4", "address": address}])
         enrollment.write_enrollment(tmp_path, "db4", enrollment.generate_keys("db4"), cluster="shop")
-        site.run("enroll", "db4.enroll.json")
+        site.type("bundlegen enroll cluster.yaml db4.enroll.json")
         site.build()
         site.on("db1", f"{ETCDCTL} member add db4 --learner --peer-urls https://{address}:2380")
         site.edit(hosts=members)

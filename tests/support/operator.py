@@ -84,7 +84,8 @@ class Operator:
         """Run enroll.run on hosts, import their keys, and compare the fingerprints. Return each host's result."""
         self.run("enroll")
         results = self._run_everywhere("enroll", hosts, self.directory / "enrollments")
-        imported = self.run("enroll", *(f"enrollments/{host}" for host in hosts)).stdout
+        files = (f"enrollments/{host}" for host in hosts)
+        imported = self.type(shlex.join(["bundlegen", "enroll", "cluster.yaml", *files]))
         for host, result in results.items():
             [fingerprint] = re.findall(r"^Key fingerprint: (\S+)$", result.stdout, re.MULTILINE)
             assert re.search(rf"^\S+ +{fingerprint} ", imported, re.MULTILINE), f"{host}: {imported}"

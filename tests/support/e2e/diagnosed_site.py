@@ -103,7 +103,7 @@ class DiagnosedSite(Operator):
         site = cls(directory, session, boot_bare_hosts(session, addresses).values(), ca)
         site.secrets = SECRETS
         site.collect_reports()
-        site.run("enroll", "reports")
+        site.type("bundlegen enroll cluster.yaml reports")
         site.build("build", "--thin")
         return site
 
