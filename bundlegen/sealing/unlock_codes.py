@@ -17,7 +17,6 @@ from bundlegen.pki import entropy
 from bundlegen.sealing import sealed_keys
 from bundlegen.store.entries import FIRST_CODE
 from bundlegen.store.history import History
-from bundlegen.store.history_file import load_history
 from bundlegen.store.private_files import (
     StagedFiles,
     make_private_dir,
@@ -72,12 +71,6 @@ def read_unlock_codes(store: Path, numbers: Mapping[str, int]) -> dict[str, str]
     return {host: code for host, code in codes.items() if code}
 
 
-def find_unlock_code(store: Path, host: str, change: str) -> str:
-    """Return the code of ``host`` in the change with this name, even a withdrawn one, or "" if there is none."""
-    numbers = get_change_code_numbers(load_history(store), change) or {}
-    return read_unlock_codes(store, {host: numbers[host]}).get(host, "") if host in numbers else ""
-
-
 def get_change_code_numbers(history: History, name: str) -> Mapping[str, int] | None:
     """Return the numbers of the codes of a change, even a withdrawn one, or None if no change has this name."""
     change = history.find_by_name(name) or next((item for item in reversed(history.builds) if item.name == name), None)
@@ -99,11 +92,6 @@ def list_code_files(store: Path) -> list[tuple[str, int]]:
     with translate_os_errors("read", directory):
         matches = [_FILE_NAME.fullmatch(path.name) for path in directory.iterdir()]
     return sorted((match[1], int(match[2] or FIRST_CODE)) for match in matches if match)
-
-
-def load_unlock_codes(store: Path) -> dict[str, str]:
-    """Return the current code of each host. Raise StoreError if one is accessible to other users."""
-    return read_unlock_codes(store, get_current_code_numbers(load_history(store)))
 
 
 def find_lost_codes(store: Path, history: History) -> dict[str, int]:

@@ -14,7 +14,6 @@ from typing import Any, Final, NamedTuple
 
 from pydantic import ValidationError
 
-from bundlegen.errors import Problem, SpecError
 from bundlegen.spec import (
     cis_profile,
     rules_binaries,
@@ -194,15 +193,3 @@ def _remove_field(data: Any, parents: FieldPath, field: str) -> None:
         for part in parents:
             data = data[part]
         del data[field]
-
-
-def parse_spec(data: dict[str, Any]) -> Cluster:
-    """Return the Cluster for specification data, skipping the rules that apply only to new clusters.
-
-    Raises:
-        SpecError: The data is invalid. The error lists every problem.
-    """
-    result = validate_spec(data)
-    if result.problems:
-        raise SpecError(Problem("", finding.field, finding.message, finding.hint) for finding in result.problems)
-    return result.cluster

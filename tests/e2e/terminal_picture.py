@@ -23,11 +23,11 @@ from bundlegen.bundle import member
 from bundlegen.layout import HEALTH_COMMAND
 from bundlegen.record.visit import name_drive_directory
 from bundlegen.spec.etcd_version import with_etcd_tag
-from bundlegen.spec.validate import parse_spec
 from tests.e2e.rig import binaries, etcd_image, images, machine, systems
 from tests.e2e.rig.host import Host, HostSpec
 from tests.e2e.rig.session import Session
 from tests.support.builds import ROOT, write_spec
+from tests.support.specs import parse_spec
 from tests.support.terminal import Screen, run_on_terminal
 
 PICTURE = ROOT / "docs/terminal.svg"

@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 
 from bundlegen.images.archive import read_archive, read_tar_blocks
-from bundlegen.sealing.unlock_codes import load_unlock_codes
 from tests.e2e.rig import cache, images
 from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
+from tests.support.builds import load_unlock_codes
 from tests.support.e2e.clusters import BuiltCluster, run_bundle
 from tests.support.e2e.running_cluster import HEALTH
 from tests.support.image_archives import ETCD, PAUSE, make_oci_layout_files, merge_oci_layouts, write_image_archive

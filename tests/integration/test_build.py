@@ -14,9 +14,15 @@ from cryptography import x509
 from bundlegen import layout
 from bundlegen.kubernetes import NEWEST_MINOR
 from bundlegen.sealing.sealed_keys import parse_unlock_code
-from bundlegen.sealing.unlock_codes import find_unlock_code
 from tests.support.builds import build_cluster_in_process as build
-from tests.support.builds import make_spec_data, read_host_bundle, read_installed_file, read_tree, write_spec
+from tests.support.builds import (
+    find_unlock_code,
+    make_spec_data,
+    read_host_bundle,
+    read_installed_file,
+    read_tree,
+    write_spec,
+)
 from tests.support.builds import run_cli_in_process as run
 from tests.support.prerequisites import require_command
 

@@ -15,7 +15,7 @@ from hypothesis import strategies as st
 from bundlegen import cli
 from bundlegen.bundle import member
 from bundlegen.reader import bundle_file
-from bundlegen.spec import validate
+from tests.support.specs import parse_spec
 from tests.support.strategies import as_yaml, specifications, yaml_like_text
 
 
@@ -43,7 +43,7 @@ def test_valid_spec_builds_bundles_that_match_it(data: dict[str, Any]) -> None:
     try:
         code, errors = build_from_text(directory, as_yaml(data))
         assert code == 0, errors
-        cluster = validate.parse_spec(data)
+        cluster = parse_spec(data)
         for host in cluster.hosts:
             bundle = bundle_file.read_bundle(directory / "out" / cluster.name / "create" / f"{host.name}.run")
             assert (bundle.conf["HOST"], bundle.conf["ADDRESS"]) == (host.name, host.address)

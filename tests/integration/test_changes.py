@@ -11,9 +11,16 @@ from pathlib import Path
 import pytest
 
 from bundlegen.sealing.sealed_keys import parse_unlock_code
-from bundlegen.sealing.unlock_codes import find_unlock_code
 from tests.support.builds import build_cluster_in_process as build
-from tests.support.builds import call_main, make_environment, make_spec_data, read_host_bundle, read_tree, write_spec
+from tests.support.builds import (
+    call_main,
+    find_unlock_code,
+    make_environment,
+    make_spec_data,
+    read_host_bundle,
+    read_tree,
+    write_spec,
+)
 from tests.support.builds import run_cli_in_process as run
 from tests.support.parametrization import mark_long_except_sample
 from tests.support.spec_changes import (

@@ -5,8 +5,8 @@ from __future__ import annotations
 import subprocess
 from pathlib import Path
 
-from bundlegen.sealing.unlock_codes import find_unlock_code
 from tests.support import builds
+from tests.support.builds import find_unlock_code
 from tests.support.operator import Operator
 
 FIRST_BOOT = "sudo systemctl start bundlegen-firstboot"

@@ -16,8 +16,9 @@ from bundlegen.bundle import kubeadm_import
 from bundlegen.bundle.bundle_plan import build_configuration_entries
 from bundlegen.bundle.render import Renderer
 from bundlegen.spec.load import load_spec
-from bundlegen.spec.validate import parse_spec, validate_spec
+from bundlegen.spec.validate import validate_spec
 from tests.support.builds import ROOT, make_spec_data, run_cli_in_process, write_spec
+from tests.support.specs import parse_spec
 
 GUIDE = (ROOT / "tests/fixtures/kubeadmcfg.yaml").read_text()
 EXTERNAL = """\

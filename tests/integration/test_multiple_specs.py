@@ -12,10 +12,10 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.sealing.unlock_codes import load_unlock_codes
 from bundlegen.system.files import file_sha256
 from tests.support.builds import (
     BUNDLEGEN_ARGV,
+    load_unlock_codes,
     make_environment,
     make_spec_data,
     read_tree,

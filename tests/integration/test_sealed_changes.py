@@ -20,8 +20,15 @@ from bundlegen import layout
 from bundlegen.errors import StoreError
 from bundlegen.pki.issuance import key_pem
 from bundlegen.reader.bundle_file import read_bundle
-from bundlegen.sealing import sealed_keys, unlock_codes
-from tests.support.builds import STANDALONE_BINARY, call_main, make_spec_data, run_cli_in_process, write_spec
+from bundlegen.sealing import sealed_keys
+from tests.support.builds import (
+    STANDALONE_BINARY,
+    call_main,
+    load_unlock_codes,
+    make_spec_data,
+    run_cli_in_process,
+    write_spec,
+)
 from tests.support.bundle_tampering import plant_file
 from tests.support.bundle_verification import SPEC, build_first_change, fatal_findings, repack_bundle
 from tests.support.manual import inline_commands_for
@@ -62,8 +69,8 @@ def list_secret_encodings(store: Path) -> list[bytes]:
                 f"{number:x}".encode(),
                 str(number).encode(),
             ]
-    forms += [code.encode() for code in unlock_codes.load_unlock_codes(store).values()]
-    forms += [code.replace("-", "").encode() for code in unlock_codes.load_unlock_codes(store).values()]
+    forms += [code.encode() for code in load_unlock_codes(store).values()]
+    forms += [code.replace("-", "").encode() for code in load_unlock_codes(store).values()]
     return forms
 
 
@@ -132,7 +139,7 @@ def test_later_change_seals_only_its_own_keys(tmp_path: Path, monkeypatch: pytes
 
 def test_documented_openssl_command_decrypts_a_sealed_key(workdir: Path) -> None:
     bundle = read_bundle(workdir / "sealed/prod/create/infra1.run")
-    code = unlock_codes.load_unlock_codes(workdir / "pki/prod")["infra1"]
+    code = load_unlock_codes(workdir / "pki/prod")["infra1"]
     (documented_command,) = (command for command in inline_commands_for("seal") if " pkcs8 " in command)
     arguments = [*shlex.split(documented_command), "-passin", "stdin", "-in"]
     sealed_file = workdir / "box"
@@ -175,7 +182,7 @@ def list_leaked_key_dirs() -> set[Path]:
 @needs_root
 def test_sealed_bundle_installs_the_same_files_as_an_unsealed_one(workdir: Path, tmp_path: Path) -> None:
     before = list_leaked_key_dirs()
-    code = unlock_codes.load_unlock_codes(workdir / "pki/prod")["infra0"]
+    code = load_unlock_codes(workdir / "pki/prod")["infra0"]
     (tmp_path / "code").write_text(f"{code}\n")
     sealed = workdir / "sealed/prod/create/infra0.run"
     assert install(workdir / "open/prod/create/infra0.run", tmp_path / "open").returncode == 0
@@ -201,7 +208,7 @@ def test_sealed_bundle_installs_the_same_files_as_an_unsealed_one(workdir: Path,
 @pytest.mark.parametrize(("typed", "message"), [("", "is required"), ("{infra1}\n", "belongs to another host")])
 def test_wrong_or_missing_unlock_code_installs_nothing(workdir: Path, tmp_path: Path, typed: str, message: str) -> None:
     before = list_leaked_key_dirs()
-    codes = unlock_codes.load_unlock_codes(workdir / "pki/prod")
+    codes = load_unlock_codes(workdir / "pki/prod")
     result = install(workdir / "sealed/prod/create/infra0.run", tmp_path / "root", typed=typed.format(**codes))
     assert result.returncode == 2
     assert message in result.stderr
@@ -217,7 +224,7 @@ def test_unlock_codes_go_to_a_new_private_file_and_never_to_a_pipe(
     assert call_main(arguments) == 2
     assert call_main([*arguments, "--file", str(tmp_path / "codes")]) == 0
     assert (tmp_path / "codes").stat().st_mode & 0o777 == 0o600
-    codes = unlock_codes.load_unlock_codes(workdir / "pki/prod")
+    codes = load_unlock_codes(workdir / "pki/prod")
     assert sorted(codes) == ["infra0", "infra1"]
     assert all(f"{host}  {code}" in (tmp_path / "codes").read_text() for host, code in codes.items())
     assert call_main([*arguments, "--file", str(tmp_path / "codes")]) == 4
@@ -231,7 +238,7 @@ def test_unlock_codes_file_keeps_its_format(workdir: Path, tmp_path: Path) -> No
     assert call_main(["unlock-codes", "prod", "--pki", str(workdir / "pki"), "--file", str(tmp_path / "codes")]) == 0
     text = (tmp_path / "codes").read_bytes().decode("ascii")
     assert re.fullmatch(r"HOST +UNLOCK CODE\n([a-z0-9.-]+ +([0-9A-HJKMNP-TV-Z]{3}-){8}[0-9A-HJKMNP-TV-Z]{3}\n)+", text)
-    assert dict(line.split() for line in text.splitlines()[1:]) == unlock_codes.load_unlock_codes(workdir / "pki/prod")
+    assert dict(line.split() for line in text.splitlines()[1:]) == load_unlock_codes(workdir / "pki/prod")
 
 
 def test_missing_damaged_or_insecure_unlock_code_raises_store_error(workdir: Path, tmp_path: Path) -> None:
@@ -243,4 +250,4 @@ def test_missing_damaged_or_insecure_unlock_code_raises_store_error(workdir: Pat
     assert (rebuild.returncode, "unlock code" in rebuild.stderr) == (StoreError.exit_code, True)
     (tmp_path / "pki/prod/unlock/infra0").chmod(0o644)
     with pytest.raises(StoreError, match="is accessible to other users"):
-        unlock_codes.load_unlock_codes(tmp_path / "pki/prod")
+        load_unlock_codes(tmp_path / "pki/prod")

@@ -11,8 +11,7 @@ from typing import Any
 
 import pytest
 
-from bundlegen.sealing.unlock_codes import find_unlock_code
-from tests.support.builds import make_spec_data, read_tree, write_spec
+from tests.support.builds import find_unlock_code, make_spec_data, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.etcd_database import make_snapshot_with_writes
 from tests.support.sealed_snapshots import unseal

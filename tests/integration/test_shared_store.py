@@ -10,9 +10,8 @@ import time
 import pytest
 
 from bundlegen.output.directory import _make_temporary_sibling
-from bundlegen.sealing.unlock_codes import load_unlock_codes
 from tests.older import PREVIOUS_RELEASE, OldRelease
-from tests.support.builds import read_tree
+from tests.support.builds import load_unlock_codes, read_tree
 from tests.support.frozen import FROZEN_RELEASES, thaw_case
 from tests.support.parametrization import LONG
 from tests.support.spec_changes import HEARTBEAT_150, HEARTBEAT_200

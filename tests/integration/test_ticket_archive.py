@@ -13,8 +13,7 @@ from typing import Any
 
 import pytest
 
-from bundlegen.sealing.unlock_codes import find_unlock_code
-from tests.support.builds import make_spec_data, write_spec
+from tests.support.builds import find_unlock_code, make_spec_data, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.bundle_tampering import set_conf_values
 from tests.support.bundle_verification import repack_bundle, rewrite_checksums

@@ -13,11 +13,10 @@ from typing import Any
 
 import pytest
 
-from bundlegen.sealing.unlock_codes import find_unlock_code
 from bundlegen.store.entries import StolenKeysEntry
 from bundlegen.store.history_file import append_history
 from bundlegen.system import clock
-from tests.support.builds import make_spec_data, read_tree, write_spec
+from tests.support.builds import find_unlock_code, make_spec_data, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.operator import Operator
 from tests.support.spec_changes import import_fake_receipts

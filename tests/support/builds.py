@@ -21,7 +21,7 @@ from bundlegen import cli, layout
 from bundlegen.pki.issuance import key_pem
 from bundlegen.reader import bundle_file
 from bundlegen.sealing.sealed_keys import parse_unlock_code
-from bundlegen.sealing.unlock_codes import find_unlock_code
+from bundlegen.sealing.unlock_codes import get_change_code_numbers, get_current_code_numbers, read_unlock_codes
 from bundlegen.store import history_file
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
@@ -176,3 +176,14 @@ def read_installed_file(change: Path, host: str, path: str, pki: Path | None = N
     store = (pki or change.parents[2] / "pki") / change.parent.name
     password = parse_unlock_code(find_unlock_code(store, host, change.name)).encode()
     return key_pem(load_der_private_key(bundle.files[layout.sealed_path(path)], password))
+
+
+def find_unlock_code(store: Path, host: str, change: str) -> str:
+    """Return the code of ``host`` in the change with this name, even a withdrawn one, or "" if there is none."""
+    numbers = get_change_code_numbers(history_file.load_history(store), change) or {}
+    return read_unlock_codes(store, {host: numbers[host]}).get(host, "") if host in numbers else ""
+
+
+def load_unlock_codes(store: Path) -> dict[str, str]:
+    """Return the current code of each host. Raise StoreError if one is accessible to other users."""
+    return read_unlock_codes(store, get_current_code_numbers(history_file.load_history(store)))

@@ -9,10 +9,10 @@ from bundlegen.plan.planner import plan_change
 from bundlegen.spec import canonical
 from bundlegen.spec.finding import FieldPath
 from bundlegen.spec.model import Cluster
-from bundlegen.spec.validate import parse_spec
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from tests.support import histories
+from tests.support.specs import parse_spec
 
 HOSTS = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(3)]
 

@@ -15,10 +15,10 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from bundlegen.pki.catalog import RequiredCertificates
 from bundlegen.pki.issuance import CertKeyPair, PrivateKey
-from bundlegen.spec import validate
 from bundlegen.spec.model import Cluster
 from bundlegen.store.issuer import IssuanceProgress
 from bundlegen.store.store import IssuedCertificates, Store
+from tests.support.specs import parse_spec
 
 FIXTURES = Path(__file__).parents[1] / "fixtures"
 NOW = datetime(2026, 11, 22, 20, 0, 0, tzinfo=UTC)
@@ -28,13 +28,13 @@ def make_pki_cluster(hosts: int = 3, version: str = "v1.31.4", **changes: Any) -
     """Return the cluster of the kubeadm guide with fast ECDSA keys. ``changes`` are fields of its pki section."""
     names = [{"name": f"infra{number}", "address": f"10.0.0.{6 + number}"} for number in range(hosts)]
     pki = {"encryptionAlgorithm": "ECDSA-P256", **changes}
-    return validate.parse_spec({"name": "prod", "kubernetesVersion": version, "hosts": names, "pki": pki})
+    return parse_spec({"name": "prod", "kubernetesVersion": version, "hosts": names, "pki": pki})
 
 
 def make_cluster_with_hosts(*hosts: Mapping[str, Any], **changes: Any) -> Cluster:
     """Return a cluster like that of ``make_pki_cluster``, with the given hosts."""
     pki = {"encryptionAlgorithm": "ECDSA-P256", **changes}
-    return validate.parse_spec({"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": [*hosts], "pki": pki})
+    return parse_spec({"name": "prod", "kubernetesVersion": "v1.31.4", "hosts": [*hosts], "pki": pki})
 
 
 def load_fixture_key(name: str) -> PrivateKey:

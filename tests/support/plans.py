@@ -11,8 +11,8 @@ from bundlegen.bundle.metadata import FIRST_POSITION, BundleMetadata, Certificat
 from bundlegen.pki.catalog import CertRequest, ca_request, host_cert_requests
 from bundlegen.pki.issuance import CertKeyPair, issue_certificate
 from bundlegen.spec.model import AnyHostSpec, Cluster
-from bundlegen.spec.validate import parse_spec
 from tests.support.pki import NOW, load_fixture_key
+from tests.support.specs import parse_spec
 
 DATES = CertificateDates(NOW, NOW, NOW)
 

@@ -22,8 +22,8 @@ from bundlegen.record.narrative import Narrative
 from bundlegen.record.schema import ChangeRecord, RecordCertificate
 from bundlegen.spec.canonical import CanonicalSpec
 from bundlegen.spec.model import Cluster
-from bundlegen.spec.validate import parse_spec
 from bundlegen.system.text import format_timestamp
+from tests.support.specs import parse_spec
 
 ISSUED = datetime(2026, 11, 22, 12, 0, tzinfo=UTC)
 LONG_NAME = "etcd-member-{}.a-long-subdomain.northern-region.example.net"

@@ -9,8 +9,8 @@ from bundlegen.kubernetes import RELEASES_BY_MINOR
 from bundlegen.spec.advisories import END_OF_LIFE_NOTICE, check_versions, list_version_warnings
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.starter import KUBERNETES_VERSION
-from bundlegen.spec.validate import parse_spec
 from tests.support.builds import ROOT, make_spec_data
+from tests.support.specs import parse_spec
 
 
 def list_warnings(version, tag, today):

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from bundlegen.spec import canonical
-from bundlegen.spec.validate import parse_spec
+from tests.support.specs import parse_spec
 
 HOSTS: list[dict[str, Any]] = [
     {"name": "infra0", "address": "10.0.0.6"},

@@ -11,11 +11,11 @@ import yaml
 from bundlegen import layout
 from bundlegen.bundle import file_table, member
 from bundlegen.spec.differences import diff_specs
-from bundlegen.spec.validate import parse_spec, validate_spec
+from bundlegen.spec.validate import validate_spec
 from bundlegen.system.resources import read_template
 from tests.support.hardening_rules import EVALUATED_RULES, read_documented_results
 from tests.support.plans import make_plan_cluster, plan_member_bundle
-from tests.support.specs import minimal_spec_data
+from tests.support.specs import minimal_spec_data, parse_spec
 
 WEAK_SUITE = "TLS_RSA_WITH_AES_128_CBC_SHA"
 

@@ -9,8 +9,8 @@ from hypothesis import given, settings
 
 from bundlegen.bundle import conf, member
 from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition
-from bundlegen.spec import validate
 from tests.support.pki import make_pki_cluster
+from tests.support.specs import parse_spec
 from tests.support.strategies import specifications
 
 MOMENT = datetime(2026, 11, 22, tzinfo=UTC)
@@ -35,7 +35,7 @@ def test_key_names_are_unique_and_examples_are_valid() -> None:
 @given(specifications(max_hosts=3))
 @settings(max_examples=20)
 def test_generated_conf_is_valid_for_any_specification(data: dict[str, object]) -> None:
-    cluster = validate.parse_spec(data)
+    cluster = parse_spec(data)
     for position in (ChangePosition(), SECOND):
         for host in cluster.hosts:
             bootstrap, bundle = member.build_new_cluster_bootstrap(cluster), BundleMetadata(position, DATES, "x86_64")

@@ -11,10 +11,10 @@ import pytest
 from bundlegen.plan.procedure import outline_plan, plan_procedure
 from bundlegen.procedure.registry import build_procedure
 from bundlegen.spec.rules_control_plane import check_harmful_flags
-from bundlegen.spec.validate import parse_spec
 from tests.support.change_planning import HOSTS
 from tests.support.histories import DIGEST
 from tests.support.planned_cluster import PlannedCluster
+from tests.support.specs import parse_spec
 
 PLANES = [{"name": "cp0", "address": "10.0.0.21"}, {"name": "cp1", "address": "10.0.0.22"}]
 

@@ -13,7 +13,7 @@ from bundlegen.plan.operations.registry import operations_for_differences
 from bundlegen.spec import differences
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.rules_control_plane import check_link_flags
-from bundlegen.spec.validate import parse_spec
+from tests.support.specs import parse_spec
 
 ADDRESSES = {"infra0": "10.0.0.6", "infra1": "10.0.0.7", "infra2": "10.0.0.8", "infra3": "10.0.0.9"}
 

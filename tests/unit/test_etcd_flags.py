@@ -16,7 +16,7 @@ from bundlegen.spec.etcd_flags import (
     known_flags,
 )
 from bundlegen.spec.rules_etcd import explain_managed_flag
-from bundlegen.spec.validate import parse_spec
+from tests.support.specs import parse_spec
 
 HELP = sorted((Path(__file__).parents[1] / "fixtures" / "etcd-flags").glob("*.txt"))
 UNLISTED = {"config-file", "version"}

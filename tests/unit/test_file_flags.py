@@ -11,8 +11,7 @@ import pytest
 from bundlegen.errors import SpecError
 from bundlegen.spec import canonical, etcd_flags
 from bundlegen.spec.load import LoadedSpec, load_spec
-from bundlegen.spec.validate import parse_spec
-from tests.support.specs import minimal_spec_data
+from tests.support.specs import minimal_spec_data, parse_spec
 
 FILE_FLAGS = [
     ("client-crl-file", "/etc/kubernetes/pki/etcd/crl.der"),

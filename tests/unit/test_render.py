@@ -16,9 +16,9 @@ from bundlegen.bundle import conf as bundle_conf
 from bundlegen.bundle import member, render
 from bundlegen.bundle.metadata import BundleMetadata, CertificateDates
 from bundlegen.kubernetes import RELEASES_BY_MINOR
-from bundlegen.spec import validate
 from bundlegen.spec.model import Cluster
 from bundlegen.system import jinja
+from tests.support.specs import parse_spec
 from tests.support.strategies import specifications
 
 FIXTURES = Path(__file__).parent.parent / "fixtures" / "kubeadm"
@@ -32,7 +32,7 @@ def make_guide_cluster(version: str, family: str = "ipv4", **changes: Any) -> Cl
     """Return the three-host cluster of the Kubernetes guide to external etcd."""
     prefix = "10.0.0." if family == "ipv4" else "fd00:db8::"
     hosts = [{"name": name, "address": f"{prefix}{6 + number}"} for number, name in enumerate(HOSTS)]
-    return validate.parse_spec({"name": "prod", "kubernetesVersion": version, "hosts": hosts, **changes})
+    return parse_spec({"name": "prod", "kubernetesVersion": version, "hosts": hosts, **changes})
 
 
 def make_renderer(cluster: Cluster) -> render.Renderer:
@@ -279,7 +279,7 @@ def test_conf_value_with_quote_backslash_or_control_character_is_refused(text: s
 @given(specifications(max_hosts=2))
 @settings(max_examples=20)
 def test_every_valid_specification_renders_and_reads_back(data: dict[str, Any]) -> None:
-    cluster = validate.parse_spec(data)
+    cluster = parse_spec(data)
     renderer = make_renderer(cluster)
     for number, host in enumerate(cluster.hosts):
         init, cluster_config = load_kubeadm_config(cluster, number)

@@ -17,8 +17,8 @@ from bundlegen.kubernetes import NEWEST_MINOR
 from bundlegen.spec import rules_kubelet
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.schema import build_json_schema
-from bundlegen.spec.validate import parse_spec, validate_spec
-from tests.support.specs import HOSTS, ROOT, minimal_spec_data
+from bundlegen.spec.validate import validate_spec
+from tests.support.specs import HOSTS, ROOT, minimal_spec_data, parse_spec
 from tests.support.strategies import specifications
 
 EXAMPLES = sorted((ROOT / "examples").glob("*.yaml"))

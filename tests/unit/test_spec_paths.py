@@ -10,8 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bundlegen.bundle.render import Renderer
-from bundlegen.spec.validate import parse_spec, validate_spec
+from bundlegen.spec.validate import validate_spec
 from bundlegen.system.jinja import format_yaml_block
+from tests.support.specs import parse_spec
 
 
 def list_problems(**fields: Any) -> list[str]:

@@ -7,9 +7,9 @@ import pytest
 from bundlegen.errors import SpecError
 from bundlegen.plan.operations import upgrade_path
 from bundlegen.spec.model import Cluster
-from bundlegen.spec.validate import parse_spec
 from bundlegen.store.history import History
 from tests.support.change_planning import CREATE_ENTRY, make_decision_cluster, plan_next_change
+from tests.support.specs import parse_spec
 
 HOSTS = [{"name": "infra0", "address": "10.0.0.6"}]
 

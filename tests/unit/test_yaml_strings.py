@@ -6,11 +6,10 @@ import pytest
 
 from bundlegen.bundle.render import Renderer
 from bundlegen.spec.starter import render_starter_spec
-from bundlegen.spec.validate import parse_spec
 from bundlegen.spec.yaml_tree import parse_yaml
 from bundlegen.system import jinja
 from tests.support.go_yaml import load_strings, make_tricky_strings
-from tests.support.specs import minimal_spec_data
+from tests.support.specs import minimal_spec_data, parse_spec
 
 NAMES = ("089", "1e3", "0o17", "0x1f", "n", "off", "null")
 

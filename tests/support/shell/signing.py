@@ -5,7 +5,7 @@ import subprocess
 
 from bundlegen import layout
 from bundlegen.bundle.render import Renderer
-from bundlegen.spec import validate
+from tests.support.specs import parse_spec
 
 SIGNER = "ops@example.net"
 
@@ -26,7 +26,7 @@ class SigningKeys:
 
     def signer_policy_files(self):
         """Return the files that make a host of the cluster `test` require a signature."""
-        cluster = validate.parse_spec(
+        cluster = parse_spec(
             {"name": "test", "kubernetesVersion": "v1.31.4", "hosts": [{"name": "infra0", "address": "10.0.0.6"}]}
         )
         program = Renderer(cluster, "").render_template("apply.sh.j2", signer=SIGNER)
