@@ -10,7 +10,7 @@ from bundlegen.bundle.items import PayloadItem
 
 
 class Lineage(NamedTuple):
-    """What ties a bundle to its store: the change IDs with which a host detects a forked history, and the store's key.
+    """The change IDs with which a host detects a forked history, and the store's key.
 
     A bundle of release 0.6 or earlier has no change ID. The start of its payload digest takes that place.
 

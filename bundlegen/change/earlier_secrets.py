@@ -18,7 +18,7 @@ def starts_sealing(plan: Plan) -> bool:
 
 
 def find_earlier_secrets(plan: Plan, issued_at: datetime) -> EarlierSecrets | None:
-    """Return the earlier changes with keys that work after this one, if it starts sealing or takes back the CA key.
+    """Return the earlier changes with keys that work after this one, if it starts sealing or removes the CA key.
 
     Withdrawn and replaced builds count too, because nothing shows where their bundles went. ``issued_at`` stands for
     the present, so that a rebuild has the same result.

@@ -45,7 +45,7 @@ class BuildPlan(Plan):
 
     @property
     def settings(self) -> BuildSettings:
-        """Where and how to build."""
+        """The directories and options of the build."""
         return self.inputs.settings
 
     @property

@@ -18,7 +18,7 @@ from bundlegen.system.text import truncate_list
 
 
 class Publication(NamedTuple):
-    """What a build has left in the output directory.
+    """The result of a build in the output directory.
 
     Attributes:
         written: False if an identical directory already existed.

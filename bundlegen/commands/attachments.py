@@ -1,4 +1,4 @@
-"""What a build says about the files for a ticket."""
+"""A build's messages about the files for a ticket."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the commands that check a bundle or a change have in common."""
+"""Code shared by the commands that check a bundle or a change."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Which files in the output directory a build has written. No other file is ever deleted or replaced.
+"""The files in the output directory that a build has written. No other file is ever deleted or replaced.
 
 A name or a place proves nothing, because operators keep snapshots, receipts and approvals next to the bundles. A file
 is bundlegen's only while it has the checksum that was recorded for it: the history has those of the bundles and of

@@ -35,7 +35,7 @@ class HostPlan:
 
 @dataclass(frozen=True, kw_only=True)
 class Plan(Transition):
-    """What a change consists of, as :func:`bundlegen.plan.planner.plan_change` decides it.
+    """The contents of a change, as :func:`bundlegen.plan.planner.plan_change` decides them.
 
     Attributes:
         operation: The kind of change.

@@ -1,4 +1,4 @@
-"""What a change record carries about its identity and about the previous change. None of it is secret."""
+"""A change record's identity, and its facts about the previous change. None of them is secret."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class ChangeIdentity(RecordModel):
 
 
 class PreviousHost(RecordModel):
-    """What a host had before the change."""
+    """A host's state before the change."""
 
     name: str
     bundlegen: str = Field(description="the version that built its latest bundle")

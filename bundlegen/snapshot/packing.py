@@ -27,7 +27,7 @@ _SUFFIX_BY_FILTER: Final = {"gunzip": ".gz", "unzstd": ".zst", "unxz": ".xz", "b
 
 
 class Packing(NamedTuple):
-    """How a file is packed, worded to follow "is", and the hint with the command that unpacks it."""
+    """A file's packaging, worded to follow "is", and the hint with the command that unpacks it."""
 
     description: str
     hint: str

@@ -1,4 +1,4 @@
-"""What the store and the change record know about an etcd snapshot."""
+"""The description of an etcd snapshot in the store and the change record."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from bundlegen.reader.bundle_file import Bundle
 
 
 class BundleKeys(NamedTuple):
-    """What an audit keeps of a bundle.
+    """The facts about a bundle that an audit keeps.
 
     Attributes:
         name: The name of the bundle in reports.

@@ -38,7 +38,7 @@ _ARMOR: Final = re.compile(
 
 
 class Origin(NamedTuple):
-    """What one source of trust says about some bytes.
+    """One source of trust's verdict on the origin of a file.
 
     Attributes:
         voucher: What vouches for them, such as "the signature of ops", or an empty string.

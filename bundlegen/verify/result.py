@@ -1,4 +1,4 @@
-"""What a command asks of the check of a bundle or a change, and what it gets back."""
+"""The options and the result of the check of a bundle or a change."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from bundlegen.verify.check_bundle import BundleCheckResult
 
 
 class CheckOptions(NamedTuple):
-    """How far a check goes. Every byte is accounted for in any case, and compared with the store.
+    """The extent of a check. Every byte is accounted for in any case, and compared with the store.
 
     Attributes:
         at: The time at which the certificates must be valid, or None to accept any dates.
@@ -33,7 +33,7 @@ class CheckOptions(NamedTuple):
 
 @dataclass
 class CheckResult:
-    """What the check has proven, and what it could not.
+    """The proven and the unproven claims of a check.
 
     Attributes:
         attachments: The files that were checked.

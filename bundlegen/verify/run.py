@@ -1,4 +1,4 @@
-"""The one check of a bundle, a change directory or a ZIP file. Nothing in them is executed.
+"""The check of a bundle, a change directory or a ZIP file. Nothing in them is executed.
 
 ``verify``, ``audit``, ``inspect``, ``diff`` and ``extract`` call ``check_path``, and only present its result.
 ``VerifyFinding`` defines the kinds of findings. A *voucher* is a trusted signature or a store's history that has the

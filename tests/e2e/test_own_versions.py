@@ -47,7 +47,7 @@ def write_downloads(
 
 @pytest.mark.long("takes minutes; other tests cover each of the operations")
 def test_every_stage_passes(binaries: Binaries, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Debian has no etcd 3.6, so this is a patch upgrade. tests/shell/test_downgrade.py runs the other way back."""
+    """Debian has no etcd 3.6, so this is a patch upgrade. tests/shell/test_downgrade.py runs the other rollback."""
     previous = write_downloads(tmp_path / "previous", binaries, "3.5.24-0", "trixie")
     status = own_versions.main(write_downloads(tmp_path, binaries, "3.5.30-0"), previous)
     output = capsys.readouterr().out

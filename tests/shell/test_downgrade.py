@@ -1,4 +1,4 @@
-"""The way back from a minor upgrade, and new members meanwhile, with the downgrade of ``stubs/versions.py``."""
+"""The rollback of a minor upgrade, and new members meanwhile, with the downgrade of ``stubs/versions.py``."""
 
 import json
 import subprocess

@@ -49,7 +49,7 @@ _COMMAND = re.compile(r"([A-Z]+=\S+ )?[a-z.][\w./-]+ (?![-=<>]+ ).+")
 
 
 TYPE_PASSPHRASE = 'openssl() { command openssl "$@" -pass pass:typed-at-the-prompt; }'
-"""A shell function that stands in for whoever answers the prompts of the backup and of its way back."""
+"""A shell function that stands in for whoever answers the prompts of the backup and of its unpacking."""
 
 
 def format_backup_unpacking(archive: str) -> str:
