@@ -19,7 +19,7 @@ HOST_CHECKS = [
     "containers", "timers",
 ]  # fmt: skip
 DETAILED_CHECKS = [
-    "member-list", "alarms", "leader", "database", "fragmentation", "disk-latency", "maintenance", "past", "cluster-id",
+    "member-list", "alarms", "leader", "database", "fragmentation", "disk-latency", "past", "cluster-id",
     "one-leader", "voters", "hash",
 ]  # fmt: skip
 OPTIONAL_TOOLS = ("etcdctl", "curl", "wget", "python3", "find", "ps")
