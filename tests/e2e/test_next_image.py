@@ -151,12 +151,12 @@ class ImageOperator(Operator):
         self.run_on_host(name, self.find_step(start))
 
     def _deliver_unlock_code(self, name: str) -> None:
-        fetch, deliver, clean_up = (
-            self.find_step(line.replace("infra0", "HOST")) for line in CODE_COMMANDS.splitlines()
-        )
+        login = f"ssh {self.machines[name].address} "
+        commands = CODE_COMMANDS.replace("ssh infra0 ", login).replace("infra0", name)
+        fetch, deliver, clean_up = map(self.find_step, commands.splitlines())
         self.type(fetch)
-        on_workstation, on_host = deliver.replace("HOST", name).split(f" | ssh {name} ")
-        row = run(["sh", "-ec", f"{on_workstation}; {clean_up}"], cwd=self.directory).stdout
+        on_workstation, on_host = deliver.split(f" | {login}")
+        row = self.type(f"{on_workstation} && {clean_up}")
         self.machines[name].exec(shlex.split(on_host), stdin=row)
 
     def run_from_drive(self, name: str, change_dir: Path) -> None:
