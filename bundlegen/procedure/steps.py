@@ -106,9 +106,11 @@ def run_bundles(
         actions.append(Action(host=host.name, address=host.address, command=command, fetch_files=fetch_files))
     last_line = {"install": INSTALLED_LINE, "preflight": PREFLIGHT_PASSED_LINE, "rollback": ROLLED_BACK_LINE}.get(verb)
     options.setdefault("kind", "bundle")
+    expected_output = options.setdefault("expected_output", (WILDCARD, last_line) if last_line else ())
     # The apply command also says where it has left the receipts.
     writes_back = verb in WRITE_BACK_VERBS and any(DIRECTORY_COMMAND in str(action.command) for action in actions)
-    options.setdefault("expected_output", (WILDCARD, last_line, *[WILDCARD] * writes_back) if last_line else ())
+    if writes_back and expected_output[-1:] not in ((), (WILDCARD,)):
+        options["expected_output"] = (*expected_output, WILDCARD)
     steps = do_actions(actions, description, **options)
     return [step.model_copy(update={"bundle_verb": verb, "bundle_options": arguments}) for step in steps]
 
