@@ -6,13 +6,19 @@ import json
 import re
 import shlex
 import subprocess
+from functools import cache
 from itertools import cycle
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from bundlegen.bundle.install_script import build_control_plane_script, build_install_script
 from bundlegen.commands.parser import parse_command_line
+from bundlegen.layout import ROLE_CONTROL_PLANE
+from bundlegen.record.blocks import WILDCARD
 from bundlegen.record.procedure import PLACE_NAMES, Procedure
+from bundlegen.record.visit import WRITE_BACK_VERBS
 from tests.support.e2e.record_commands import parse_record_commands, remove_sudo_and_drive
+from tests.support.shell.functions import run_with_functions
 from tests.support.site_choices import PLAIN_SITE
 from tests.support.sites import Site
 
@@ -23,6 +29,7 @@ cp() { test -e "${@: -2:1}"; }
 ssh() { cat > /dev/null; }
 CONTROL_PLANE=cp
 """
+_INSTALLER_CALL = re.compile(r"(?:\.run --|/install\.sh|/bundlegen-apply(?: \.)?+) ([^|&;]+)$")
 
 
 class ShownStep(NamedTuple):
@@ -94,9 +101,40 @@ def build_and_compare_steps(site: Site, command: str, *words: str) -> Any:
         assert (shown.heading[: len(step.heading)], shown.commands) == recorded
         assert (recorded.heading, [(host, remove_sudo_and_drive(line)) for host, line in recorded.commands]) == step
     _run_workstation_commands(site, result.stdout)
+    _assert_installers_accept_commands(record)
+    _assert_steps_expect_the_line_about_receipts(Procedure.model_validate(record["procedure"]))
     for text in re.findall(r"`bundlegen (\S+ cluster\.yaml[^`]*)`", (change / "CHANGE.md").read_text()):
         assert parse_command_line(shlex.split(text)), text
     return record
+
+
+def _assert_installers_accept_commands(record: Any) -> None:
+    """Parse the arguments in every part of the procedure, including the rollback, with the installer of each host."""
+    roles = {host["name"]: host["role"] for host in record["hosts"]}
+    actions = (action for steps in record["procedure"].values() for step in steps for action in step["actions"])
+    calls = {
+        (roles[action["host"]], match[1])
+        for action in actions
+        if action["host"] in roles and (match := _INSTALLER_CALL.search(action["command"] or ""))
+    }
+    assert calls
+    for role, arguments in calls:
+        _parse_with_installer(role, arguments)
+
+
+@cache
+def _parse_with_installer(role: str, arguments: str) -> None:
+    installer = build_control_plane_script() if role == ROLE_CONTROL_PLANE else build_install_script()
+    # The parser requires that a snapshot is a readable file.
+    words = (__file__ if word.endswith(".db") else word for word in shlex.split(arguments))
+    run_with_functions(installer, 'parse_arguments "$@"', *words)
+
+
+def _assert_steps_expect_the_line_about_receipts(procedure: Procedure) -> None:
+    """With a directory, bundlegen-apply ends its output with the place of the receipts."""
+    for step in (*procedure.steps, *procedure.rehearsal, *procedure.rollback):
+        if step.bundle_verb in WRITE_BACK_VERBS and any("bundlegen-apply ." in str(a.command) for a in step.actions):
+            assert step.expected_output[-1:] in ((), (WILDCARD,)), step
 
 
 def _run_workstation_commands(site: Site, output: str) -> None:

@@ -55,7 +55,7 @@ print_usage() {
     '  --report FILE       health: also write a report without secrets to FILE' \
     '  --json              health, preflight: print one JSON document on standard output' \
     '  --to CHANGE         rollback: return to the state after CHANGE; shows the impact and asks to confirm' \
-    '  --yes               rollback --to: do not ask for confirmation' \
+    '  --yes               rollback: do not ask for confirmation' \
     '  --upgrade           apply-config: then run kubeadm upgrade if the bundle has a newer version' \
     '  --accept-loss       apply-config: drop the live settings that the specification lacks' \
     '  --accept-downtime   stop: confirm that the Kubernetes API becomes unavailable' \
@@ -111,8 +111,6 @@ parse_arguments() {
   require_options_of_verb
   if [[ ${WAIT} != 0 && ${VERB} != health ]]; then
     die_usage "--wait can only be used with: health"
-  elif [[ ${ASSUME_YES} == yes && -z ${ROLLBACK_TARGET} ]]; then
-    die_usage "--yes can only be used with rollback --to"
   fi
   for check in "${IGNORED_CHECKS[@]}"; do
     require_ignorable_check "${check}"
