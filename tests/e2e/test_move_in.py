@@ -92,7 +92,7 @@ def test_wrong_snapshots_are_refused_and_an_early_rollback_loses_nothing(stacked
         read = [ETCDCTL, "get", "/registry", "--prefix", "--limit=1", "--consistency=s"]
         for name in ("infra0", "infra1"):
             assert "deadline exceeded" in stacked.members[name].exec(read, check=False).stderr
-        stacked.run("infra1", "rollback", "--yes")
+        stacked.run("infra1", "rollback --yes")
         for name in ("infra1", "infra2"):
             stacked.run(name, "--snapshot rehearsal.db")
         assert "lacks the last write" in stacked.refuse("cp0"), "all members agree, but their snapshot is outdated"
