@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from bundlegen import layout
 from tests.e2e.rig.host import Host
 from tests.support import fault_injection
 from tests.support.e2e.clusters import copy_bundle_to_host
@@ -88,4 +89,13 @@ def run_bundle_with_faults(
             assert result.returncode == 0, (
                 f"{host.name}, after {fault_points}: exit {result.returncode}\n{result.output}"
             )
+            _delete_claims_of_killed_runs(host)
             return fault_points
+
+
+def _delete_claims_of_killed_runs(host: Host) -> None:
+    """Spare the next host the two minutes until they expire. Each fault there would start that wait again."""
+    etcdctl = layout.ETCDCTL_COMMAND
+    script = f"{etcdctl} role list | grep '^bundlegen-lock-.*-{host.name}$' | xargs -r -n1 {etcdctl} role delete"
+    # A host that has left the cluster no longer has the command.
+    host.exec(["sh", "-c", script], check=False)
