@@ -39,8 +39,8 @@ trust             -                            preflight
 binaries          -                            preflight mandatory
 kubeadm           -                            preflight binaries setup before-stop
 image-store       -                            preflight
-cri               -                            preflight binaries setup runtime before-stop needs:kubelet,ss
-cgroup-driver     -                            preflight binaries setup runtime before-stop needs:kubelet,ss
+cri               -                            preflight binaries setup runtime before-stop needs:kubelet,ss,systemctl
+cgroup-driver     -                            preflight binaries setup runtime before-stop needs:kubelet,ss,systemctl
 system            -                            preflight
 forwarding        -                            preflight setup
 endpoint          -                            preflight

@@ -18,8 +18,8 @@ kubelet-host       check_kubelet_host          preflight advisory needs:root,sys
 drop-ins           check_drop_ins              preflight advisory tree
 runtime            check_runtime               preflight advisory
 containers         report_containers            needs:systemctl,ss
-cri                check_cri                   preflight advisory binaries needs:kubelet,ss
-cgroup-driver      check_cgroup_driver         preflight advisory needs:kubelet,ss
+cri                check_cri                   preflight advisory binaries needs:kubelet,ss,systemctl
+cgroup-driver      check_cgroup_driver         preflight advisory needs:kubelet,ss,systemctl
 cgroup-version     check_cgroup_version        preflight advisory needs:kubelet
 swap               check_swap                  preflight advisory
 tools              check_tools                 preflight advisory tree
