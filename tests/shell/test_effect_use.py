@@ -26,6 +26,8 @@ UNUSED_ENTRIES = {
     # change record and the extract name this code.
     ("member", "start"): {"drive"},
     ("control-plane", "start"): {"drive"},
+    # A restore calls the gate, but all members stop together, so it takes no lock and hands nothing over.
+    ("member", "restore"): {"leadership"},
 }
 """The groups that no scenario uses, by row. The test also fails if one of them is used or leaves its row."""
 
