@@ -52,6 +52,7 @@ def test_expired_restore_bundle_is_replaced_by_the_steps_of_diagnose(host, opera
         operator.build("restore", "--snapshot", "snap.db")
     assert DIAGNOSE_HINT in operator.run_bundle("2-restore", expect=11).stderr
     for step in operator.diagnose("--snapshot", "snap.db")["steps"]:
+        assert "clock" not in step["description"]
         if step["place"] == "workstation" and re.search("bundlegen (?!reconcile)", step["command"]):
             operator.type(step["command"])
     [codes] = operator.directory.glob("*-unlock-codes.txt")

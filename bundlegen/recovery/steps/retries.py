@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
+from bundlegen.recovery.assessment.report_selection import has_wrong_clock
 from bundlegen.recovery.inputs.site import Change
 from bundlegen.recovery.result import NoPlanError
 from bundlegen.recovery.steps.machine_state import Machine
@@ -32,6 +33,9 @@ def require_untried(runbook: Runbook, machine: Machine, verb: str, change: Chang
         # A failure with the member's old data does not predict the result of replacing that data.
         kept_data = {other.name for other in runbook.site.changes if name not in other.joining}
         failures = [run for run in failures if run.change not in kept_data]
+    if change is not None and machine.report is not None and not has_wrong_clock(machine.report, runbook.site.now):
+        # With a correct clock, that check has refused a bundle for its expired certificates. Another one has its own.
+        failures = [run for run in failures if run.code != "clock" or run.change == change.name]
     # Whoever has withdrawn the change that failed last has dealt with that failure.
     is_withdrawn = verb == "install" and any(run.change in runbook.site.withdrawn for run in failures[-1:])
     if not failures or (is_withdrawn and len(failures) < _MAX_ATTEMPTS):
