@@ -84,9 +84,9 @@ mutate-installer: ## do the same for the installers (takes minutes): make mutate
 	@.ci/setup test
 	.venv/bin/python -m tests.mutation.installer $(FILES) -- $(TESTS)
 
-bench: ## run the benchmarks; PARTS limits them, and RELEASE=0.8.0 measures that release instead
+bench: ## run the benchmarks: make bench [PARTS=...]
 	@.ci/setup dev
-	.venv/bin/python -m tests.bench $(if $(RELEASE),--release $(RELEASE)) $(PARTS)
+	.venv/bin/python -m tests.bench $(PARTS)
 
 lint: ## run ruff, mypy, shellcheck, shfmt and the project's own lint tests
 	@.ci/setup dev

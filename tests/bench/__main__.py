@@ -1,10 +1,7 @@
 """Benchmarks that compare bundlegen with doing the same work manually: ``make bench``.
 
 Usage:
-  tests.bench [--release VERSION] [PART...]
-
-Options:
-  --release VERSION  Measure an earlier release, such as 0.8.0, with today's benchmarks.
+  tests.bench [PART...]
 
 Without a PART, all parts run. Arguments of a part follow a colon, as in kubernetes:power-cut,reboot or move-in:200,1.
 
@@ -19,19 +16,17 @@ import os
 import platform
 import shutil
 import statistics
-import subprocess
 import sys
 import tempfile
 import time
 import traceback
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
 from docopt import docopt
 
 from bundlegen.reader import bundle_file
-from tests import older
 from tests.bench import (
     bare_host,
     binaries,
@@ -52,7 +47,7 @@ from tests.bench import (
     snapshots,
     stores,
 )
-from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed, write_release_program
+from tests.bench.timing import Cost, cost, peak_memory, run, spread, timed
 from tests.support.builds import BUNDLEGEN_ARGV, ROOT, make_spec_data, write_spec
 
 BY_HAND = Path(__file__).parent / "byhand.sh"
@@ -61,8 +56,6 @@ BY_HAND = Path(__file__).parent / "byhand.sh"
 def main() -> int:
     """Run the requested benchmarks and print their results. Return 1 if one of them has failed."""
     arguments = docopt(__doc__)
-    if arguments["--release"]:
-        return measure_release(arguments["--release"], arguments["PART"])
     parts = list_parts()
     requested = [part.partition(":") for part in arguments["PART"] or parts]
     if unknown := [name for name, _, _ in requested if name not in parts]:
@@ -109,16 +102,6 @@ def list_parts() -> dict[str, Callable[..., None]]:
         "restores": restores.main,
         "playbook": playbook.main,
     }
-
-
-def measure_release(version: str, parts: Sequence[str]) -> int:
-    """Run the benchmarks again, with a release from the Git history as BUNDLEGEN_PROGRAM."""
-    if version not in older.RELEASE_COMMITS:
-        sys.exit(f"unknown release {version}; choose from {', '.join(older.RELEASE_COMMITS)}")
-    with tempfile.TemporaryDirectory(prefix="bundlegen-release.") as directory:
-        program = write_release_program(version, Path(directory))
-        environment = os.environ | {"BUNDLEGEN_PROGRAM": str(program)}
-        return subprocess.run([sys.executable, "-m", __package__, *parts], env=environment, check=False).returncode
 
 
 def compare(work: Path, *, hosts: int, algorithm: str, runs: int, goal: float) -> None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import compileall
 import os
 import shlex
 import subprocess
@@ -12,7 +11,6 @@ from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
-from tests import older
 from tests.support.builds import make_environment
 
 # A process inherits the peak memory of the one that starts it, so the benchmark must not start the command itself.
@@ -81,14 +79,3 @@ def measure(argv: Sequence[str], directory: Path, statuses: Collection[int] = (0
     if result.returncode not in statuses:
         raise RuntimeError(f"{shlex.join(argv)} exited with status {result.returncode}:\n{result.stderr}")
     return Usage(*map(float, result.stdout.split()))
-
-
-def write_release_program(version: str, directory: Path) -> Path:
-    """Extract a release from the Git history into ``directory``, and return an executable that runs it."""
-    older.extract_release(version, directory, *older.PARTS)
-    compileall.compile_dir(directory / "bundlegen", quiet=1)
-    program = directory / "program"
-    # Python puts the directory of a script first on its path.
-    program.write_text(f"#!{sys.executable}\nfrom bundlegen.cli import main\nraise SystemExit(main())\n")
-    program.chmod(0o755)
-    return program

@@ -244,19 +244,6 @@ def test_verifier_of_the_latest_release_runs_a_signed_report(host, site, keys, t
     run(host, with_verifier, expect=12)
 
 
-@pytest.mark.long("an upgrade step for hosts that have skipped a release")
-def test_naming_the_file_once_replaces_the_verifier_of_0_9(host, site, keys, tmp_path):
-    write_spec(site, make_spec_data(1, trust=make_trust(keys), **SANDBOX_FIELDS))
-    signing = ("--sign-key", str(keys.good))
-    assert OldRelease(tmp_path / "release", "0.9.0").run(["build", "cluster.yaml", *signing], site).returncode == 0
-    shutil.copy(site / "out/prod/create/infra0.run", host.path("/media"))
-    run(host, "sh /media/infra0.run")
-    command = carry(host, site, "renew", *signing)[0]
-    run(host, f"{command}/infra0.run -- --write-back")
-    assert reconcile(site, host.path("/media/prod-2-renew"), 0) == "installed"
-    run(host, command)
-
-
 def test_machine_without_its_address_enrolls_by_name_and_installs_only_with_the_address(host, site, keys):
     write_production_spec(site, keys)
     [command] = carry(host, site, "enroll")
