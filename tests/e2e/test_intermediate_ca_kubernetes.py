@@ -54,12 +54,12 @@ def test_create_kubeadm_init_renew_and_health_succeed(
     control_planes.init_and_join_control_planes(running)
     assert running.node_roles() == {"cp0": "control-plane", "cp1": "control-plane"}
 
-    control_planes.run_record_commands(running, cluster.renew(*WITH_PASSPHRASE))
+    running.follow(cluster.renew(*WITH_PASSPHRASE))
     for host in running.hosts.values():
         host.exec([HEALTH, "--wait", "60"])
 
     write_pkcs12(cluster.directory / "ca.pfx", RENEWED_CA)
-    control_planes.run_record_commands(running, cluster.rotate_ca(*WITH_PASSPHRASE))
+    running.follow(cluster.rotate_ca(*WITH_PASSPHRASE))
     for host in running.hosts.values():
         host.exec([HEALTH, "--wait", "60"])
         assert host.path(f"{PKI}/ca.crt").read_bytes() == RENEWED_CA.certificate_pem

@@ -56,7 +56,7 @@ def assert_api_servers_healthy(running: KubernetesCluster) -> None:
 
 def test_expired_client_certificate_is_reported_and_renewed_without_a_restart(running: KubernetesCluster) -> None:
     others = [name for name in running.hosts if name != "cp0"]
-    control_planes.run_record_commands(running, running.cluster.renew(*others))
+    running.follow(running.cluster.renew(*others))
     output = run_cli(running.cluster.directory, "status", "life").stdout
     assert ": bundlegen renew cluster.yaml" in output
     before, cp0 = running.api_server_pids(), running.hosts["cp0"]
@@ -66,7 +66,7 @@ def test_expired_client_certificate_is_reported_and_renewed_without_a_restart(ru
         assert time.monotonic() < deadline, health.stdout
         time.sleep(5)
     assert health.returncode == 14
-    control_planes.run_record_commands(running, running.cluster.renew("cp0"))
+    running.follow(running.cluster.renew("cp0"))
     assert_api_servers_healthy(running)
     assert running.api_server_pids() == before
 
@@ -75,7 +75,7 @@ def test_ca_rotation_restarts_api_servers_only_in_the_second_round(running: Kube
     with control_planes.assert_no_lost_writes(running, tmp_path):
         before = running.api_server_pids()
         first = running.cluster.rotate_ca()
-        control_planes.run_record_commands(running, first)
+        running.follow(first)
         assert running.api_server_pids() == before
         first.import_receipts(running.hosts)
         second = running.cluster.rotate_ca()
@@ -83,7 +83,7 @@ def test_ca_rotation_restarts_api_servers_only_in_the_second_round(running: Kube
             command for command in control_planes.post_install_commands(second) if command.text.endswith(" link")
         ]
         assert [command.host for command in restarts] == list(control_planes.CONTROL_PLANE_ADDRESSES)
-        control_planes.run_record_commands(running, second)
+        running.follow(second)
         second.import_receipts(running.hosts)
         assert_api_servers_healthy(running)
         assert not {*before} & {*running.api_server_pids()}

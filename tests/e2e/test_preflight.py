@@ -127,6 +127,8 @@ DEPENDENT_FAILURES = {
     "containerd is not running": {"cri", "images", "sandbox-image", "cgroup-driver"},
     "containerd without CRI": {"cgroup-driver"},
     "no openssl": {"clock"},
+    # libfaketime also shifts the time of containerd's configuration, which then seems newer than the daemon.
+    "the clock is ahead": {"cri"},
     "too little disk": {"volatile-data"},
 }
 

@@ -26,6 +26,7 @@ from tests.support import manual
 from tests.support.builds import ROOT
 from tests.support.e2e.clusters import BuiltCluster, copy_bundle_to_host
 from tests.support.e2e.record_commands import PrintedCommand, read_record_commands, type_on_host
+from tests.support.operator import Operator
 
 CONTROL_PLANE_ADDRESSES = {"cp0": "10.0.0.21", "cp1": "10.0.0.22"}
 ENDPOINT_NAME = "k8s.example.com"
@@ -51,6 +52,9 @@ class KubernetesCluster:
     @property
     def control_planes(self) -> list[Host]:
         return [self.hosts[name] for name in CONTROL_PLANE_ADDRESSES]
+
+    def follow(self, change: BuiltCluster) -> None:
+        Operator(change.directory, self.hosts.values(), change.name).follow(change.change_name)
 
     def node_roles(self) -> dict[str, str]:
         """Return the role of each node, using the kubectl command from the manual."""
@@ -153,16 +157,6 @@ def bundle_commands(change: BuiltCluster) -> list[PrintedCommand]:
         for command in read_record_commands(change)
         if re.fullmatch(rf"sh ({SIGNED_RUNNER} )?{command.host}.run( -- --[a-z-]+)?", command.text)
     ]
-
-
-def run_record_commands(kubernetes_cluster: KubernetesCluster, change: BuiltCluster) -> None:
-    """Run the record's install and post-install commands in order."""
-    write_signed_runners(kubernetes_cluster, change)
-    for command in bundle_commands(change):
-        copy_bundle_to_host(kubernetes_cluster.hosts[command.host], change.bundle(command.host))
-        run_printed_command(kubernetes_cluster, command)
-    for command in post_install_commands(change):
-        run_printed_command(kubernetes_cluster, command)
 
 
 def init_and_join_control_planes(kubernetes_cluster: KubernetesCluster) -> None:

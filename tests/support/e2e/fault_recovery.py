@@ -97,5 +97,5 @@ def _delete_claims_of_killed_runs(host: Host) -> None:
     """Spare the next host the two minutes until they expire. Each fault there would start that wait again."""
     etcdctl = layout.ETCDCTL_COMMAND
     script = f"{etcdctl} role list | grep '^bundlegen-lock-.*-{host.name}$' | xargs -r -n1 {etcdctl} role delete"
-    # A host that has left the cluster no longer has the command.
-    host.exec(["sh", "-c", script], check=False)
+    # A host that has left the cluster no longer has the command, and without a quorum it waits forever.
+    host.exec(["timeout", "10", "sh", "-c", script], check=False)
