@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from tests.e2e.rig.commands import run
 from tests.e2e.rig.host import Host
 from tests.support.cli import run_bundlegen
 from tests.support.e2e.clusters import BuiltCluster
@@ -32,6 +31,7 @@ from tests.support.e2e.image_baking import (
     read_firstboot_journal,
 )
 from tests.support.e2e.running_cluster import wait_until
+from tests.support.operator import Operator
 
 pytestmark = pytest.mark.long("it takes minutes, and shows the first boot under a real systemd")
 
@@ -92,9 +92,8 @@ def test_first_boot_waits_for_the_unlock_code_that_the_printed_step_delivers(gol
     host.path(f"{FIRSTBOOT_DIR}/unlock-code").unlink()
     host.exec(["systemctl", "start", "--no-block", FIRSTBOOT_UNIT])
     wait_until(lambda: f"unlock code in {FIRSTBOOT_DIR}/unlock-code" in read_firstboot_journal(host))
-    run_bundlegen(golden.directory, *shlex.split(fetch)[1:])
     on_workstation, on_host = re.split(r" \| ssh \S+ ", deliver)
-    row = run(["sh", "-ec", f"{on_workstation}; {clean_up}"], cwd=golden.directory).stdout
+    row = Operator(golden.directory).type(f"set -e; {fetch} > /dev/null; {on_workstation}; {clean_up}")
     host.exec(shlex.split(on_host), stdin=row)
     host.exec(["systemctl", "start", FIRSTBOOT_UNIT], timeout=300)
     assert_is_member(host)
