@@ -30,8 +30,10 @@ def list_stopping_points(change: BuiltCluster) -> Iterator[list[Action]]:
 
 
 def deliver(change: BuiltCluster, hosts: Mapping[str, Host]) -> None:
+    """Give each host its bundle, and the checksums and signatures that bundlegen-apply verifies."""
     for bundle in change.change_dir.glob("*.run"):
-        copy_bundle_to_host(hosts[bundle.stem], bundle)
+        for file in (bundle, *change.change_dir.glob("SHA256SUMS*")):
+            copy_bundle_to_host(hosts[bundle.stem], file)
 
 
 def run_actions(actions: Sequence[Action], hosts: Mapping[str, Host]) -> None:
