@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.e2e.rig import etcd_image
 from tests.e2e.rig.host import Host
 from tests.e2e.rig.tree import Tree, difference
 from tests.support import image_archives
@@ -136,7 +137,9 @@ def test_image_for_another_architecture_is_rejected(
     make_cluster: Callable[..., BuiltCluster], cluster: BuiltCluster, host: Host, tmp_path: Path
 ) -> None:
     other = "arm64" if platform.machine() == "x86_64" else "amd64"
-    name = next(line.split()[2] for line in _read_image_list(cluster) if "/etcd:" in line)
+    name = etcd_image.name_default_image(
+        next(line.split()[2] for line in _read_image_list(cluster) if "/etcd:" in line)
+    )
     image_archives.write_image_archive(tmp_path / "etcd.tar", image_archives.make_docker_archive_files(name, other))
     foreign = make_cluster("foreign", images=[str(tmp_path / "etcd.tar")], **SINGLE_HOST)
     store = _read_image_store(host)
