@@ -16,6 +16,7 @@ from tests.e2e.rig.binaries import Binaries
 from tests.e2e.rig.cri_o import podman_layer
 from tests.e2e.rig.etcd_image import name_default_image
 from tests.e2e.rig.host import Host
+from tests.older import PREVIOUS_ETCD_TAG
 from tests.support import cri_o
 from tests.support.e2e.clusters import BuiltCluster, run_bundle
 from tests.support.e2e.record_commands import type_on_host
@@ -79,6 +80,7 @@ def test_life_of_a_member_uses_podman_on_the_image_store_of_cri_o(
     assert host.path(RUNTIME_MARK).exists()
     list_images = [*PODMAN, "images", "--format", "{{.Repository}}:{{.Tag}}"]
     bundled_names = {binaries.etcd_image, name_default_image(binaries.etcd_image), binaries.pause_image}
+    bundled_names.add(f"registry.k8s.io/etcd:{PREVIOUS_ETCD_TAG}")
     assert set(host.exec(list_images).stdout.split()) == bundled_names
     assert list(host.path("/var/lib/containers/storage").glob("*-images/*/manifest")) == []
     assert read_containers_check(host) == (0, "ok", "checked")
