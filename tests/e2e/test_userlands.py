@@ -86,7 +86,7 @@ def test_install_health_and_rollback_succeed(userland: Userland) -> None:
     assert health.stderr == ""
     host.exec(["sh", "-c", "bash /var/lib/bundlegen/single/bundle/install.sh snapshot --output /root/s.db"])
     host.exec(["rm", "/root/s.db"])
-    run_bundle(host, bundle, "rollback")
+    run_bundle(host, bundle, "rollback", "--yes")
     changes = difference(before, host.snapshot(without=without, times=False))
     # A rollback moves etcd's data aside instead of deleting it.
     assert [line for line in changes if " -> folder " not in line and not line.startswith(f"{DATA}.bundlegen-")] == []
