@@ -16,7 +16,7 @@ from tests.support.e2e.running_cluster import HEALTH, wait_until
 pytestmark = pytest.mark.long("shell/test_gate.py covers the decisions")
 
 NAME, INDEX = "infra2", 2
-REFUSED, FAILED = 11, 13
+REFUSED, FAILED, LOCKED = 11, 13, 15
 KUBELET_CONFIG = "/etc/systemd/system/kubelet.service.d/kubelet.conf"
 CONTAINERD_CONFIG = "/etc/containerd/config.toml"
 DROP_INS = "/etc/systemd/system/{}.service.d"
@@ -196,25 +196,25 @@ class Member:
             result = self.install() if self._installed < 1 else self.roll_back()
             assert result.returncode == 0, result.stderr
 
-    def install(self):
-        result = self._running.run(self._changes[self._installed], NAME, "--wait", "40", expect=None)
+    def install(self, *options):
+        result = self._running.run(self._changes[self._installed], NAME, "--wait", "40", *options, expect=None)
         self._installed += result.returncode == 0
         return result
 
-    def roll_back(self):
-        result = self._run_verb("rollback")
+    def roll_back(self, *options):
+        result = self._run_verb("rollback", *options)
         self._installed -= result.returncode == 0
         return result
 
-    def stop_and_start(self):
-        result = self._run_verb("stop", "--local")
+    def stop_and_start(self, *options):
+        result = self._run_verb("stop", "--local", *options)
         if result.returncode == 0:
             self.host.exec(["systemctl", "start", "kubelet"])
             wait_until(self.is_serving, timeout=60)
         return result
 
-    def rejoin(self):
-        return self._run_verb("rejoin")
+    def rejoin(self, *options):
+        return self._run_verb("rejoin", *options)
 
     def is_serving(self):
         return self._running.accepts_client(INDEX, self._running.credentials)
@@ -256,6 +256,9 @@ def test_member_keeps_serving(running, member, condition):
         assert condition.check in list_reboot_failures(host)
         for caller in (member.stop_and_start, member.install, member.roll_back, member.rejoin):
             result = caller()
+            # A host whose own certificates do not work cannot take the lock. The remedy must not stop the member.
+            if result.returncode == LOCKED and "--ignore lock" in result.stderr:
+                result = caller("--ignore", "lock")
             print(f"{caller.__name__}: exit {result.returncode}\n{result.stderr}")
             assert result.returncode in (0, REFUSED, FAILED), result.stdout + result.stderr
             assert "NOT SERVING" not in result.stderr
