@@ -102,7 +102,9 @@ def test_new_machine_lost_as_a_learner(intact_sites, session, binaries, tmp_path
         enrollment.write_enrollment(tmp_path, "db4", enrollment.generate_keys("db4"), cluster="shop")
         site.type("bundlegen enroll cluster.yaml db4.enroll.json")
         site.build()
-        site.on("db1", f"{ETCDCTL} member add db4 --learner --peer-urls https://{address}:2380")
+        # etcd accepts a member only after it has been connected to all others for five seconds.
+        add = f"{ETCDCTL} member add db4 --learner --peer-urls https://{address}:2380"
+        site.on("db1", f"{add} || {{ sleep 6; {add}; }}")
         site.edit(hosts=members)
     assert address not in site.on("db1", f"{ETCDCTL} member list")
 
