@@ -72,7 +72,7 @@ def _is_payload_file(path: Path) -> bool:
         open_regular_file(path) as stream,
         tarfile.open(fileobj=stream, mode="r|gz") as archive,
     ):
-        return not path.is_symlink() and getattr(archive.next(), "name", "") == PAYLOAD_FILE_INDEX
+        return not path.is_symlink() and getattr(archive.next(), "name", "") == f"./{PAYLOAD_FILE_INDEX}"
     return False
 
 

@@ -136,6 +136,15 @@ def test_payload_command_takes_the_items_from_the_downloads_or_from_earlier_bund
     assert "bundlegen downloads" in run_bundlegen(site, "payload", "cluster.yaml", expect=3).stderr
 
 
+def test_payload_command_replaces_its_own_file_but_no_other(site: Path) -> None:
+    written = json.loads(run_bundlegen(site, "payload", "cluster.yaml", "--json").stdout)
+    assert json.loads(run_bundlegen(site, "payload", "cluster.yaml", "--json").stdout) == written
+    (site / written["file"]).unlink()
+    (site / written["file"]).write_text("notes")
+    assert "move it elsewhere" in run_bundlegen(site, "payload", "cluster.yaml", expect=4).stderr
+    assert (site / written["file"]).read_text() == "notes"
+
+
 def test_emergency_changes_need_only_the_history(site: Path) -> None:
     checksum = json.loads(run_bundlegen(site, "payload", "cluster.yaml", "--json").stdout)["sha256"]
     for name in ("downloads", "out"):
