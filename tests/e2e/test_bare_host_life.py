@@ -140,4 +140,4 @@ def test_host_is_as_it_was_after_interrupted_install_change_and_uninstall(
         assert list(host.path(directory).iterdir()) == []
     for directory in ("/run/containerd", "/var/log/pods", "/var/log/containers"):
         assert not host.path(directory).exists()
-    assert host.exec(["pgrep", "-l", "containerd|kubelet|etcd|pause"], check=False).stdout == ""
+    assert host.exec(["pgrep", "-a", "containerd|kubelet|etcd|pause"], check=False).stdout == ""
