@@ -73,7 +73,7 @@ def userland(
     session.discard(hosts)
 
 
-def test_install_health_and_rollback_succeed(userland: Userland) -> None:
+def test_install_health_renewal_and_rollback_succeed(userland: Userland) -> None:
     host, bundle = userland.host, userland.cluster.bundle(0)
     without = [USB_DIR, "/var/lib/bundlegen", DATA]
     before = host.snapshot(without=without, times=False)
@@ -86,6 +86,9 @@ def test_install_health_and_rollback_succeed(userland: Userland) -> None:
     assert health.stderr == ""
     host.exec(["sh", "-c", "bash /var/lib/bundlegen/single/bundle/install.sh snapshot --output /root/s.db"])
     host.exec(["rm", "/root/s.db"])
+    renewal = userland.cluster.renew().bundle(0)
+    run_bundle(host, renewal)
+    run_bundle(host, renewal, "rollback")
     run_bundle(host, bundle, "rollback", "--yes")
     changes = difference(before, host.snapshot(without=without, times=False))
     # A rollback moves etcd's data aside instead of deleting it.

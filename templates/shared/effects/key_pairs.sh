@@ -32,16 +32,19 @@ place_staged_files() {
 # Returns: 1 on failure.
 switch_key_pairs() {
   require_effect files
-  local dir=$1 name link=$1/${PAIR_SWITCH}.new
-  mkdir -m 0755 -- "${dir}/${PREVIOUS_PAIRS}" && ln -s -- "${PREVIOUS_PAIRS}" "${dir}/${PAIR_SWITCH}" || return 1
+  local dir=$1 name previous=$1/${PREVIOUS_PAIRS}
+  # The mv of uutils refuses to replace a file with a link that leads to it. From here, the link leads nowhere yet.
+  local link=${previous}/link
+  mkdir -m 0755 -- "${previous}" && ln -s -- "${PREVIOUS_PAIRS}" "${dir}/${PAIR_SWITCH}" || return 1
   for name in "${@:2}"; do
-    ln -- "${dir}/${name}" "${dir}/${PREVIOUS_PAIRS}/.${name}.bundlegen" || return 1
+    ln -- "${dir}/${name}" "${previous}/.${name}.bundlegen" || return 1
   done
-  flush_paths "${dir}/${PREVIOUS_PAIRS}" "${dir}" || return 1
+  flush_paths "${previous}" "${dir}" || return 1
   for name in "${@:2}"; do
     ln -s -- "${PAIR_SWITCH}/.${name}.bundlegen" "${link}" && mv -fT -- "${link}" "${dir}/${name}" || return 1
   done
-  flush_paths "${dir}" && ln -s . "${link}" && mv -fT -- "${link}" "${dir}/${PAIR_SWITCH}" && flush_paths "${dir}"
+  # This is a rename too (coreutils NEWS, 8.27). An early uutils unlinks first, but its mv cannot do this at all.
+  flush_paths "${dir}" && ln -sfT . "${dir}/${PAIR_SWITCH}" && flush_paths "${dir}"
 }
 
 # Turns the links that a switch has made back into files, with the content that they lead to now.
@@ -57,6 +60,6 @@ finish_pair_switches() {
       fi
     done
     flush_paths "${dir}"
-    rm -rf -- "${dir:?}"/{"${PAIR_SWITCH}"{,.new},"${PREVIOUS_PAIRS}"}
+    rm -rf -- "${dir:?}/${PAIR_SWITCH}" "${dir:?}/${PREVIOUS_PAIRS}"
   done
 }
