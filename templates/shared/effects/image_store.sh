@@ -30,6 +30,8 @@ reset_image_store() {
   done
   # The shims outlive containerd in its cgroup.
   control_unit containerd.service kill --signal=KILL || true
+  # The failed starts of a damaged containerd would count against systemd's limit for the next one.
+  control_unit containerd.service reset-failed || true
   while read -r _ mount_point _; do
     if [[ ${mount_point} == @(/run/containerd|"${root}")/* ]]; then
       umount --lazy -- "${mount_point}" 2> /dev/null || true
