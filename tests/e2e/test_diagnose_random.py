@@ -134,8 +134,6 @@ def site(healthy_sites, session, binaries, tmp_path_factory) -> Iterator[Diagnos
     site.has_recovered = False
     yield site
     if site.has_recovered:
-        for machine in site.machines.values():
-            machine.set_clock("+0")
         healthy_sites.append(site)
 
 
@@ -254,5 +252,7 @@ def test_random_faults_are_recovered_without_a_false_claim(seed, site, session, 
     assert writer.report.lost == [] or claims - {"none"}
     for name in MEMBERS:
         assert site.on(name, f"{ETCDCTL} get the-marker --print-value-only").strip() == str(seed)
+        # libfaketime also shifts the times of files, which would then seem newer than their services.
+        site.machines[name].set_clock("+0")
     site.assert_clean()
     site.has_recovered = True
