@@ -33,7 +33,7 @@ place_staged_files() {
 switch_key_pairs() {
   require_effect files
   local dir=$1 name previous=$1/${PREVIOUS_PAIRS}
-  # The mv of uutils refuses to replace a file with a link that leads to it. From here, the link leads nowhere yet.
+  # The mv of uutils refuses to replace a file with a link to it. In this directory, the link is still dangling.
   local link=${previous}/link
   mkdir -m 0755 -- "${previous}" && ln -s -- "${PREVIOUS_PAIRS}" "${dir}/${PAIR_SWITCH}" || return 1
   for name in "${@:2}"; do
@@ -43,7 +43,7 @@ switch_key_pairs() {
   for name in "${@:2}"; do
     ln -s -- "${PAIR_SWITCH}/.${name}.bundlegen" "${link}" && mv -fT -- "${link}" "${dir}/${name}" || return 1
   done
-  # This is a rename too (coreutils NEWS, 8.27). An early uutils unlinks first, but its mv cannot do this at all.
+  # ln -f is atomic (coreutils NEWS, 8.27), except in early uutils, whose mv cannot replace this link at all.
   flush_paths "${dir}" && ln -sfT . "${dir}/${PAIR_SWITCH}" && flush_paths "${dir}"
 }
 
