@@ -12,7 +12,7 @@ from tests.e2e.rig.host import Host
 from tests.support import fault_injection
 from tests.support.e2e.clusters import copy_bundle_to_host
 
-PREFLIGHT_FAILED = 11
+PREFLIGHT_FAILED, ROLLED_BACK = 11, 13
 MAX_REFUSALS, RETRY_SECONDS = 6, 5.0
 OUTAGE_SECONDS = 8.0  # Longer than etcd's request timeout.
 MAX_STRIDE = 20  # The maximum number of commands between two faults.
@@ -61,8 +61,8 @@ def run_bundle_with_faults(
 ) -> list[str]:
     """Run a bundle repeatedly, injecting a fault later in each run, until a run succeeds.
 
-    Faults are also injected while the installer waits. A run that fails its preflight checks is retried a few times,
-    because a member may briefly have no leader. ``check_host`` is called after each fault.
+    Faults are also injected while the installer waits. A run that came too soon after a fault is retried a few times.
+    ``check_host`` is called after each fault.
 
     Returns:
         For each fault, its name and the command that the installer was about to run.
@@ -81,9 +81,9 @@ def run_bundle_with_faults(
             fault_points.append(f"{fault.__name__}: {result.calls[-1]}")
             call_number += random.randint(1, MAX_STRIDE)
             check_host(host)
-        elif result.returncode == PREFLIGHT_FAILED and refusals < MAX_REFUSALS:
+        elif _came_too_soon(result) and refusals < MAX_REFUSALS:
             refusals += 1
-            print(f"the preflight failed on {host.name}: {result.output}")
+            print(f"repeating the run on {host.name}: {result.output}")
             time.sleep(RETRY_SECONDS)
         else:
             assert result.returncode == 0, (
@@ -91,6 +91,12 @@ def run_bundle_with_faults(
             )
             _delete_claims_of_killed_runs(host)
             return fault_points
+
+
+def _came_too_soon(result: fault_injection.FaultRunResult) -> bool:
+    """A member may briefly have no leader, or exit during a snapshot because the killed run told it to stop."""
+    lost_snapshot = result.returncode == ROLLED_BACK and "First error: the snapshot is incomplete" in result.output
+    return result.returncode == PREFLIGHT_FAILED or lost_snapshot
 
 
 def _delete_claims_of_killed_runs(host: Host) -> None:
