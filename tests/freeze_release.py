@@ -238,6 +238,17 @@ def freeze_sealed_snapshot(site: Site) -> None:
     site.discard_output("create")
 
 
+def freeze_rotated(site: Site) -> None:
+    """A ticket that the store has signed, followed by a complete CA rotation, which replaces the signing key."""
+    site.describe(1)
+    site.build("build", "--ticket CHG3")
+    site.confirm("create")
+    for name in ("2-rotate-ca", "3-rotate-ca"):
+        site.build("rotate-ca")
+        site.confirm(name)
+    site.discard_output("2-rotate-ca")
+
+
 FIRST_RELEASE_BY_SITE: Final[dict[Callable[[Site], None], int]] = {
     freeze_plain: 1,
     freeze_protected: 1,
@@ -246,6 +257,7 @@ FIRST_RELEASE_BY_SITE: Final[dict[Callable[[Site], None], int]] = {
     freeze_host_keys: 4,
     freeze_moved_in: 5,
     freeze_sealed_snapshot: 11,
+    freeze_rotated: 12,
 }
 
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from bundlegen import __version__
 
-HISTORY_FORMAT: Final = 11
+HISTORY_FORMAT: Final = 12
 """The format of every line that this version writes. Each format is a superset of the earlier ones.
 
 Every release raises it, even if it adds no field, so that the earlier ones refuse the store: a bundle can leave files
