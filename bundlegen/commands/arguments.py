@@ -8,7 +8,7 @@ from datetime import timedelta
 from functools import partial
 from itertools import takewhile
 from pathlib import Path
-from typing import Any, Final, NamedTuple
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from bundlegen.addresses import InvalidValueError
 from bundlegen.commands.operands import SPEC_SUFFIXES as SPEC_SUFFIXES
@@ -20,6 +20,9 @@ from bundlegen.system.files import get_path_variable
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
 from bundlegen.system.text import clean_free_text
 
+if TYPE_CHECKING:
+    from bundlegen.host_files.receipt_files import ReceiptSearch
+
 _MAX_RECORD_TEXT_LENGTH: Final = 500
 
 
@@ -28,7 +31,7 @@ class Arguments(NamedTuple):
 
     The operands come first. Each field from ``output`` on holds the option of the same name. ``pki_given`` is True if
     the command line contains ``--pki``. ``cluster_specs`` are the specifications that were given in place of a
-    cluster's name or a change directory.
+    cluster's name or a change directory. ``receipt_search`` lets several clusters share one reading of ``receipts``.
     """
 
     command: str
@@ -41,6 +44,7 @@ class Arguments(NamedTuple):
     host_addresses: tuple[str, ...] = ()
     paths: tuple[Path, ...] = ()
     receipts: tuple[Path, ...] = ()
+    receipt_search: ReceiptSearch | None = None
     reports: tuple[Path, ...] = ()
     bundle: Path = Path()
     directory: Path = Path()

@@ -23,6 +23,7 @@ from bundlegen.record.formatting import format_ca_round
 from bundlegen.record.private_keys import describe_earlier_secrets
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.tables import format_date
+from bundlegen.status.results import judge_history
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ReceiptEntry
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command
@@ -82,10 +83,16 @@ def _describe_next_steps(result: BuildResult, arguments: Arguments) -> list[str]
     lines = [*describe_attachments(result), *list_image_notes(plan)]
     finished_hosts: tuple[str, ...] = ()
     if plan.existing_entry is not None and plan.outcome.name != "replace":
-        finished_hosts = result.history.hosts_that_completed(plan.existing_entry)
+        hosts = judge_history(result.history).changes[plan.number].hosts.values()
+        superseded_hosts = (host.host for host in hosts if host.superseded_by)
+        finished_hosts = (*result.history.hosts_that_completed(plan.existing_entry), *superseded_hosts)
     if set(finished_hosts) >= set(plan.hosts):
         steps = result.directory / layout.RECORD_MARKDOWN
-        return [*lines, "", f"Every host has run this change, according to the receipts. Its steps are in {steps}."]
+        return [
+            *lines,
+            "",
+            f"Every host has run this change or a later one, according to the receipts. Its steps are in {steps}.",
+        ]
     return [*lines, *format_next_steps(result, arguments.snapshot, finished_hosts)]
 
 

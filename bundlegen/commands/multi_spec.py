@@ -86,6 +86,10 @@ def run(arguments: Arguments, console: Console) -> int:
     """
     _reject_single_spec_arguments(arguments)
     _require_distinct_clusters(arguments.specs)
+    if arguments.command == "reconcile":
+        from bundlegen.host_files.receipt_files import ReceiptSearch  # No other command needs it.
+
+        arguments = arguments._replace(receipt_search=ReceiptSearch(arguments.receipts))
     job_count = arguments.jobs or workers.available_cpu_count()
     # Prompts from several processes would interleave, so signing runs in one, and CA passphrases come from a file.
     may_sign = arguments.sign_key or any(os.path.lexists(spec.parent / KEY_PATH) for spec in arguments.specs)

@@ -19,7 +19,8 @@ from bundlegen.plan.hints import format_import_hint
 from bundlegen.record import metrics
 from bundlegen.record.status import ClusterStatus, HostStatus, days_left, sort_by_urgency
 from bundlegen.status import cluster_status
-from bundlegen.status.changes import ChangeLog, ChangeStatus
+from bundlegen.status.changes import ChangeStatus, describe_changes
+from bundlegen.status.results import judge_history
 from bundlegen.steps import OpenStepOutput, convert_open_step_to_json, describe_open_step
 from bundlegen.store import discovery
 from bundlegen.store.snapshots import RestoreProof
@@ -31,7 +32,13 @@ _DEFAULT_WITHIN: Final = timedelta(days=30)
 _CLUSTER_COLUMNS: Final = ("CLUSTER", "NEWEST", "HOSTS", "RAN", "LEAF", "CA", "DAYS")
 _HOST_COLUMNS: Final = ("HOST", "BUNDLE", "RAN", "ON", "LEAF", "DAYS")
 _CHANGE_COLUMNS: Final = ("CHANGE", "BUILT", "TICKET", "LAST RUN", "RUN BY", "STATE")
-_STATE_WORDS: Final = {"installed": "installed", "failed": "failed", "undone": "rolled back", "missing": "no receipt"}
+_STATE_WORDS: Final = {
+    "installed": "installed",
+    "superseded": "superseded",
+    "failed": "failed",
+    "undone": "rolled back",
+    "missing": "no receipt",
+}
 _MAX_CHANGES: Final = 15
 _UNKNOWN: Final = "-"
 
@@ -165,7 +172,7 @@ def format_status(clusters: Sequence[ClusterStatus], now: datetime, until: datet
 
 
 def _list_changes(cluster: ClusterStatus) -> list[ChangeStatus]:
-    return ChangeLog(cluster.history).list_changes() if cluster.history else []
+    return describe_changes(cluster.history, judge_history(cluster.history)) if cluster.history else []
 
 
 def _format_changes(changes: Sequence[ChangeStatus]) -> Iterator[str]:

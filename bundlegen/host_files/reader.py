@@ -189,8 +189,8 @@ class _Reader:
             del self.result.unused[unused_count:]
 
     def _read_member(self, path: Path, member: ArchiveMember, *, is_expected: bool) -> None:
-        text = decode_text(member.content)
-        # Bundles contain the code that writes these documents.
+        # Bundles are large, and contain the code that writes these documents.
+        text = "#!" if member.content.startswith(b"#!") else decode_text(member.content)
         is_text = not member.problem and not text.startswith(("#!", "{\\rtf", "%PDF"))
         documents = find_documents(text) if is_text else []
         wanted = [document for document in documents if document.kind == self.kind]

@@ -135,6 +135,7 @@ def _make_entry(model: type[_Entry], file: ReceiptFile) -> _Entry:
     number = layout.parse_change_number(receipt.change)
     values = {**dict(receipt), "number": number, "undone": undone, "file_digest": file.file_digest}
     values |= {"operator": receipt.operator[:_MAX_TEXT_LENGTH], "health": receipt.health[:_MAX_TEXT_LENGTH]}
+    values["is_configured"] = receipt.is_configured
     try:
         return model.model_validate(values)
     except ValidationError as error:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import os
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
-from datetime import datetime
 from functools import cached_property
 from pathlib import Path
 
@@ -26,22 +25,14 @@ from bundlegen.host_files.receipt_import import (
 from bundlegen.host_files.receipt_origin import find_namesake_receipts, find_superseded_receipts
 from bundlegen.plan.hints import format_first_change_hint, list_cancellation_warnings
 from bundlegen.record.further_steps import list_further_steps
-from bundlegen.record.open_steps import OpenSteps, check_steps, find_open_steps
-from bundlegen.record.receipts import (
-    HostOutcome,
-    ReceiptFile,
-    ReconcileResult,
-    RejectedReceipt,
-    classify_run,
-    reconcile_receipts,
-    sort_receipt_files,
-)
+from bundlegen.record.receipts import CheckedReceipts, ReceiptFile, RejectedReceipt, check_receipts, sort_receipt_files
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.status.cluster_status import load_bundle_expiries
-from bundlegen.store.entries import HistoryEntry, ReceiptEntry, StoredStep, is_no_op_run
+from bundlegen.status.outlines import outline_history, outline_record
+from bundlegen.status.results import ChangeResult, ClusterResults, judge_changes, judge_history
+from bundlegen.store.entries import StoredStep, is_no_op_run
 from bundlegen.store.history import UNDONE_OUTCOMES, History
 from bundlegen.store.history_file import load_history
-from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange, list_payload_digests
+from bundlegen.store.lineage import ChangeGraph, Relation, TracedChange
 from bundlegen.store.migration import UNRECORDED_STEPS
 from bundlegen.store.private_files import STORE_JSON
 from bundlegen.store.store import Store
@@ -57,12 +48,14 @@ class Evidence:
         records: The change records, oldest first.
         receipts: The receipts, including the damaged ones.
         covers_cluster: Whether the user asks about the cluster's latest change, as opposed to one particular change.
+        carried_checksums: The checksums of the SHA256SUMS files that came with the receipts.
     """
 
     cluster: str
     records: Sequence[ChangeRecord]
     receipts: Sequence[ReceiptFile | RejectedReceipt]
     covers_cluster: bool
+    carried_checksums: frozenset[str] = frozenset()
 
     @cached_property
     def runs(self) -> Sequence[ReceiptFile]:
@@ -73,29 +66,54 @@ class Evidence:
 
 @dataclass(frozen=True)
 class Reconciliation:
-    """The state of one change.
+    """What the evidence shows.
 
     Attributes:
-        change: Its name.
-        result: The state of its hosts, and the problems.
-        expiries: When the first certificate in the bundle of each host expires.
+        results: The results of all changes that are known.
+        number: The number of the main change: the latest one, or the one that the user has named.
+        concerned: The numbers of the changes that the evidence concerns, including the main one.
+        highlighted: The numbers of those that are news to the user, or whose directories came with the receipts.
+        records: The change records that are at hand, by the number of the change.
+        receipts: The provided receipts.
+        contradictions: What the receipts prove against the store, each with the remedy.
         notes: What was imported, and what was not.
-        history: The history after the import, or None if no store was used.
-        updated: The numbers of the changes that have got new receipts.
+        history: The history after the import, or None if the results are from the records alone.
     """
 
-    change: str
-    result: ReconcileResult
-    expiries: Mapping[str, datetime]
+    results: ClusterResults
+    number: int
+    concerned: frozenset[int]
+    highlighted: frozenset[int]
+    records: Mapping[int, ChangeRecord]
+    receipts: CheckedReceipts
+    contradictions: tuple[str, ...] = ()
     notes: tuple[str, ...] = ()
     history: History | None = None
-    updated: frozenset[int] = frozenset()
+
+    @property
+    def main(self) -> ChangeResult:
+        """The result of the main change."""
+        return self.results.changes[self.number]
+
+    @property
+    def judged(self) -> list[ChangeResult]:
+        """The results of the changes that the evidence concerns, oldest first."""
+        return [self.results.changes[number] for number in sorted(self.concerned)]
+
+    def is_confirmed(self, result: ChangeResult) -> bool:
+        """Return whether a change is complete beyond doubt. A rejected receipt counts against the main change."""
+        is_doubtful = self.contradictions or (self.receipts.rejected and result is self.main)
+        return result.is_complete and not is_doubtful
+
+    @property
+    def is_complete(self) -> bool:
+        """Whether every change that the evidence concerns is confirmed."""
+        return all(map(self.is_confirmed, self.judged))
 
 
-def reconcile_with_records(evidence: Evidence, now: datetime) -> Reconciliation:
+def reconcile_with_records(evidence: Evidence) -> Reconciliation:
     """Check the receipts against the change records alone, of which there must be at least one."""
-    *earlier, record = evidence.records
-    result = reconcile_receipts(record, evidence.receipts, now, earlier_changes=earlier)
+    record = evidence.records[-1]
     problems = []
     for file in _list_installed(evidence.runs):
         witness = make_receipt_witness(file.receipt)
@@ -105,37 +123,33 @@ def reconcile_with_records(evidence: Evidence, now: datetime) -> Reconciliation:
                 f"{file.receipt.host} ran {witness}, which is not among these changes. It may have been withdrawn, or "
                 f"built by another copy of the store. To find out, run: {Command('reconcile', SPEC, 'RECEIPT')}"
             )
-    return _describe_recorded_change(record, result._replace(contradictions=tuple(problems)))
+    state = _judge_records(evidence, check_receipts(evidence.cluster, evidence.records, evidence.receipts))
+    return replace(state, contradictions=tuple(problems))
 
 
-def _describe_recorded_change(record: ChangeRecord, result: ReconcileResult) -> Reconciliation:
-    """Return the state of a change according to the provided receipts alone."""
-    result = result._replace(open_steps=_check_steps_of_record(record, result))
-    return Reconciliation(record.change, result, _list_expiries(record))
-
-
-def _check_steps_of_record(record: ChangeRecord, result: ReconcileResult) -> OpenSteps:
-    """Compare the further steps of a change with the receipts that were provided and accepted."""
-    files = [file for file in result.accepted if record.change in (file.receipt.change, *file.receipt.undone)]
-    earlier_builds = {digest for host in record.hosts for digest in host.earlier_payload_digests}
-    steps = _list_steps_of_record(record)
-    runs = [make_receipt_entry(file) for file in files if any(step.where == file.receipt.host for step in steps)]
-    return find_open_steps(steps, record.number, runs, earlier_builds)
+def _judge_records(evidence: Evidence, checked: CheckedReceipts) -> Reconciliation:
+    """Return the results according to the provided receipts alone."""
+    records = {record.number: record for record in evidence.records}
+    # The receipt of a later change cannot be checked, but it shows that its host refuses the earlier bundles.
+    later = (file for file in checked.unrelated if make_receipt_witness(file.receipt).number > max(records))
+    runs = [make_receipt_entry(file) for file in sort_receipt_files((*checked.accepted, *later))]
+    outlines = [outline_record(record, _list_steps_of_record(record)) for record in records.values()]
+    concerned = frozenset({max(records), *(run.number for run in runs if run.number in records)})
+    return Reconciliation(judge_changes(outlines, runs), max(records), concerned, concerned, records, checked)
 
 
 def _list_steps_of_record(record: ChangeRecord) -> tuple[StoredStep, ...]:
     return list_further_steps(record) if record.procedure.steps else (UNRECORDED_STEPS,)
 
 
-def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | None, now: datetime) -> Reconciliation:
-    """Check the receipts against the change records and the store, and import them.
+def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | None) -> Reconciliation:
+    """Check the receipts against the change records and the store, import them, and judge by all that it then has.
 
     Args:
         evidence: The records and the receipts.
         pki: The directory that contains the stores.
         cluster_output: The cluster's output directory, if the user named a specification. The store then decides which
-            change is the latest, and the receipts that were imported earlier count too.
-        now: The current time.
+            change is the latest.
 
     Raises:
         StoreError: The store is missing, is a merge of two histories, or lacks the change that the user asks about.
@@ -145,31 +159,42 @@ def reconcile_with_store(evidence: Evidence, pki: Path, cluster_output: Path | N
     if not load_history(path).builds or not os.path.lexists(path / STORE_JSON):
         raise _make_wrong_store_error(path, evidence.runs)
     with Store.open(pki, evidence.cluster) as store:
-        graph = ChangeGraph(store.load_history())
+        before = store.load_history()
+        graph = ChangeGraph(before)
         evidence = _reject_namesakes(graph, evidence)
         _keep_contrary_receipts(store, graph, evidence)
-        result, notes = _check_and_import(store, graph, evidence, now)
+        checked, notes = _check_and_import(store, graph, evidence)
         problems = [*reinstate_changes(store)]
         history = store.load_history()
-    new_runs = [run for run in history.runs if not graph.history.has_receipt(run.receipt_digest)]
-    updated = frozenset(number for run in new_runs for number in (run.number, *run.undone))
     graph = ChangeGraph(history)
     contradiction = contradictions.find_store_contradiction(path, history)
     if contradiction is None and cluster_output is not None:
         contradiction = contradictions.find_output_contradiction(path, history, cluster_output)
     problems += [str(contradiction)] if contradiction else _describe_attempts(graph, evidence, path)
     notes += [*_describe_stray_receipts(graph, evidence), *list_cancellation_warnings(history)]
-    result = result._replace(contradictions=tuple(problems))
-    if cluster_output is None:
-        state = _describe_recorded_change(evidence.records[-1], result)
-    elif history.latest is None:
+    if cluster_output is not None and history.latest is None:
         raise ConflictError(
             "\n".join(problems) or f"every change in {path} was withdrawn",
             hint="" if problems else format_first_change_hint(),
         )
-    else:
-        state = _describe_latest_change(path, graph, evidence, result, now)
-    return replace(state, notes=tuple(notes), history=history, updated=updated)
+    records = {record.number: record for record in evidence.records if graph.find_change(observe_change_record(record))}
+    number = history.changes[-1].number if cluster_output else evidence.records[-1].number
+    if cluster_output is None and number not in records:
+        # The change is from the store that this one has replaced.
+        return replace(_judge_records(evidence, checked), contradictions=tuple(problems), notes=tuple(notes))
+    results = _judge_stored_changes(history, records)
+    with_receipts, carried = _list_concerned_changes(graph, evidence) if evidence.covers_cluster else ((), ())
+    return Reconciliation(
+        results=results,
+        number=number,
+        concerned=frozenset({number, *with_receipts, *carried}),
+        highlighted=frozenset({number, *carried, *_list_updated_changes(before, history, results)}),
+        records=records,
+        receipts=checked,
+        contradictions=tuple(problems),
+        notes=tuple(notes),
+        history=history,
+    )
 
 
 def _reject_namesakes(graph: ChangeGraph, evidence: Evidence) -> Evidence:
@@ -209,9 +234,7 @@ def _keep_contrary_receipts(store: Store, graph: ChangeGraph, evidence: Evidence
         raise _make_wrong_store_error(store.path, [file for file in evidence.runs if not _find_change(graph, file)])
 
 
-def _check_and_import(
-    store: Store, graph: ChangeGraph, evidence: Evidence, now: datetime
-) -> tuple[ReconcileResult, list[str]]:
+def _check_and_import(store: Store, graph: ChangeGraph, evidence: Evidence) -> tuple[CheckedReceipts, list[str]]:
     """Import the receipts of the history's changes. Those of a bundle that a record describes must agree with it."""
     runs = evidence.runs
     changes = {file.file_digest: change for file in runs if (change := _find_change(graph, file))}
@@ -223,104 +246,65 @@ def _check_and_import(
     }
     names = {record.change for record in evidence.records}
     namesakes = {file.file_digest for file in unrecorded if file.receipt.change in names}
-    result = _check_against_records(evidence, now, {}, namesakes - suspects)
+    checked = check_receipts(evidence.cluster, evidence.records, evidence.receipts, namesakes - suspects)
 
     # Any receipt of such a host can show that it has moved on.
     stray_hosts = {file.receipt.host for file in runs if not graph.is_active(changes.get(file.file_digest))}
-    selected = {file.file_digest for file in result.accepted} | namesakes
+    selected = {file.file_digest for file in checked.accepted} | namesakes
     selected |= {file.file_digest for file in unrecorded if evidence.covers_cluster or file.receipt.host in stray_hosts}
-    known = [
-        (file, changes[file.file_digest])
-        for file in runs
-        if file.file_digest in selected and file.file_digest in changes
-    ]
-    imported = import_receipts(store, graph.history, known)
-    if imported.refusals:
-        result = _check_against_records(evidence, now, imported.refusals, namesakes - suspects)
-        refused = (file for file in unrecorded if file.file_digest in imported.refusals)
-        rejected = (
-            RejectedReceipt(receipt=file.name, fault="altered", why=imported.refusals[file.file_digest])
-            for file in refused
-        )
-        result = result._replace(rejected=tuple(dict.fromkeys((*result.rejected, *rejected))))
+    known = [file for file in runs if file.file_digest in selected and file.file_digest in changes]
+    imported = import_receipts(store, graph.history, ((file, changes[file.file_digest]) for file in known))
+    refused = (
+        RejectedReceipt(receipt=file.name, fault="altered", why=imported.refusals[file.file_digest])
+        for file in known
+        if file.file_digest in imported.refusals
+    )
     known_note = f"; the store already had {imported.known_count}" if imported.known_count else ""
     notes = [*imported.notes, f"imported {pluralize(imported.imported_count, 'new receipt')}{known_note}"]
-    return result._replace(other_change_count=sum(file.file_digest not in selected for file in unrecorded)), notes
+    checked = CheckedReceipts(
+        accepted=tuple(file for file in checked.accepted if file.file_digest not in imported.refusals),
+        rejected=(*checked.rejected, *refused),
+        unrelated=tuple(file for file in unrecorded if file.file_digest not in selected),
+    )
+    return checked, notes
 
 
-def _check_against_records(
-    evidence: Evidence, now: datetime, refusals: Mapping[str, str], unrelated: set[str]
-) -> ReconcileResult:
-    if evidence.records:
-        *earlier, record = evidence.records
-        return reconcile_receipts(record, evidence.receipts, now, refusals, earlier, unrelated)
-    rejected = [file for file in evidence.receipts if isinstance(file, RejectedReceipt)]
-    rejected += [
-        RejectedReceipt(receipt=file.name, fault="foreign", why=f"belongs to cluster {file.receipt.cluster}")
-        for file in evidence.receipts
-        if isinstance(file, ReceiptFile) and file.receipt.cluster != evidence.cluster
+def _judge_stored_changes(history: History, records: Mapping[int, ChangeRecord]) -> ClusterResults:
+    """Return the results according to the store. A record adds the steps that an earlier release did not store."""
+    outlines = [
+        replace(outline, steps=_list_steps_of_record(records[outline.number]))
+        if UNRECORDED_STEPS in outline.steps and outline.number in records
+        else outline
+        for outline in outline_history(history)
     ]
-    return ReconcileResult((), tuple(rejected))
+    return judge_changes(outlines, history.runs)
 
 
-def _describe_latest_change(
-    store: Path, graph: ChangeGraph, evidence: Evidence, result: ReconcileResult, now: datetime
-) -> Reconciliation:
-    """Return the state of the history's latest change, whose record may be on a colleague's workstation."""
-    change = graph.active[-1]
-    outcomes = dict(result.earlier_hosts)
-    if evidence.records:
-        outcomes[evidence.records[-1].change] = result.hosts
-    own_outcomes = outcomes.pop(change.entry.name, ())
-    record = next((item for item in evidence.records if change.is_shown_by(observe_change_record(item))), None)
-    expiries = _list_expiries(record) if record else load_bundle_expiries(store, graph.history, change.entry)
-    provided = {outcome.host: outcome for outcome in own_outcomes if outcome.receipt and record}
-    accepted = {file.receipt.receipt_digest for file in result.accepted}
-    stored = graph.history.find_last_receipts(change.entry)
-    hosts = tuple(
-        provided[host]
-        if host in provided and (host not in stored or stored[host].receipt_digest in accepted)
-        else _describe_stored_receipt(host, stored.get(host), change.entry, (expiry - now).days)
-        for host, expiry in expiries.items()
+def _list_concerned_changes(graph: ChangeGraph, evidence: Evidence) -> tuple[frozenset[int], frozenset[int]]:
+    """Return the numbers of the active changes with a provided receipt, and of those with a provided directory."""
+    with_receipts = (_find_change(graph, file) for file in evidence.runs)
+    with_directory = (
+        change
+        for change in graph.active
+        if any(build.checksums_digest in evidence.carried_checksums for build in change.builds)
     )
-    earlier = {
-        name: _add_stored_receipts(graph.history, name, items)
-        for name, items in outcomes.items()
-        if any(outcome.receipt for outcome in items)
-    }
-    steps = _list_steps_of_record(record) if record else change.entry.further_steps
-    open_steps = check_steps(graph.history, change.entry, steps)
-    result = result._replace(hosts=hosts, earlier_hosts=earlier, open_steps=open_steps)
-    return Reconciliation(change.entry.name, result, expiries)
-
-
-def _add_stored_receipts(history: History, name: str, outcomes: tuple[HostOutcome, ...]) -> tuple[HostOutcome, ...]:
-    """Complete the states of an earlier change from the store, for the hosts whose receipts were not provided."""
-    change = next((entry for entry in history.changes if entry.name == name), None)
-    if change is None:
-        return outcomes
-    stored = history.find_last_receipts(change)
-    return tuple(
-        item
-        if item.receipt
-        else _describe_stored_receipt(item.host, stored.get(item.host), change, item.days_to_first_expiry)
-        for item in outcomes
+    return (
+        frozenset(change.entry.number for change in with_receipts if change and graph.is_active(change)),
+        frozenset(change.entry.number for change in with_directory),
     )
 
 
-def _describe_stored_receipt(host: str, receipt: ReceiptEntry | None, change: HistoryEntry, days: int) -> HostOutcome:
-    if receipt is None:
-        return HostOutcome(host=host, state="missing", words="no valid receipt", days_to_first_expiry=days)
-    state, words = classify_run(receipt)
-    if state == "installed" and receipt.payload_digest not in list_payload_digests(change):
-        state, words = "missing", "ran another build of this change, and has yet to run the current bundle"
-    return HostOutcome(
-        host=host,
-        state=state,
-        ended_at=receipt.ended_at,
-        words=f"{words}, according to the store",
-        payload_digest=receipt.payload_digest,
-        days_to_first_expiry=days,
+def _list_updated_changes(before: History, history: History, results: ClusterResults) -> frozenset[int]:
+    """Return the numbers of the changes that have new runs, or that a new run has superseded on a host."""
+    if len(history.entries) == len(before.entries):
+        return frozenset()
+    earlier = judge_history(before).changes
+    return frozenset(
+        number
+        for number, result in results.changes.items()
+        if len(result.runs) != len(earlier[number].runs)
+        or result.is_complete != earlier[number].is_complete
+        or any(host.state != earlier[number].hosts[name].state for name, host in result.hosts.items())
     )
 
 
@@ -368,10 +352,6 @@ def _find_change(graph: ChangeGraph, file: ReceiptFile) -> TracedChange | None:
 def _is_latest_build(change: TracedChange | None, file: ReceiptFile) -> bool:
     bundle = None if change is None else change.entry.hosts.get(file.receipt.host)
     return bundle is not None and bundle.payload_digest == file.receipt.payload_digest
-
-
-def _list_expiries(record: ChangeRecord) -> dict[str, datetime]:
-    return {host.name: host.first_expiry for host in record.hosts}
 
 
 def _make_wrong_store_error(store: Path, runs: Sequence[ReceiptFile]) -> StoreError:

@@ -49,10 +49,10 @@ def import_restore_test(
     if not runs or record.restore_test_of != cluster:
         return None
     evidence = Evidence(name, [record], runs, covers_cluster=False)
-    state = reconcile_with_records(evidence, now)
-    passed = [file for file in state.result.accepted if classify_run(file.receipt)[0] == "installed"]
+    state = reconcile_with_records(evidence)
+    passed = [file for file in state.receipts.accepted if classify_run(file.receipt)[0] == "installed"]
     note = "the restore test has not passed, so it was not recorded"
-    if passed and state.result.is_complete:
+    if passed and state.is_complete:
         note = _record_proof(record, passed[-1], pki, now)
     return ImportedTest(evidence, replace(state, notes=(note,)))
 

@@ -59,21 +59,3 @@ def describe_invalid_record(content: bytes, error: ValidationError) -> str:
     first_error = error.errors()[0]
     location = ".".join(map(str, first_error["loc"])) or "top level"
     return f"is not a valid change record: {location}: {first_error['msg']}"
-
-
-def load_change_records(path: Path) -> list[ChangeRecord]:
-    """Load the record of one change, or of all changes in a cluster's output directory, oldest first.
-
-    Raises:
-        UsageError: A file cannot be read.
-        VerificationError: A file is not a valid change record, or the changes are not of one cluster.
-    """
-    if os.path.lexists(path / layout.RECORD_JSON):
-        return [load_change_record(path)]
-    files = [file for file in path.glob(f"*/{layout.RECORD_JSON}") if layout.parse_change_number(file.parent.name)]
-    records = sorted(map(load_change_record, sorted(files) or [path]), key=lambda record: record.number)
-    if len(clusters := sorted({record.cluster for record in records})) > 1:
-        raise VerificationError(
-            f"{path} contains changes of several clusters: {', '.join(clusters)}", hint="specify one change directory"
-        )
-    return records

@@ -7,9 +7,9 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime
-from typing import TypeAlias
+from typing import NamedTuple, TypeAlias
 
-from bundlegen.record.receipts import Fault, ReconcileResult
+from bundlegen.record.receipts import Fault, RejectedReceipt
 from bundlegen.record.status import ClusterStatus
 
 _FAULTS: tuple[Fault, ...] = ("unreadable", "altered", "foreign", "replayed")
@@ -17,25 +17,44 @@ Metric: TypeAlias = tuple[str, str, list[tuple[dict[str, str], int]]]
 """The name of a gauge, its help text, and its samples as (labels, value)."""
 
 
+class ChangeSample(NamedTuple):
+    """What ``reconcile`` has found out about a change.
+
+    Attributes:
+        installed: Whether each host has the change, or a later one in its place.
+        expiries: When the first certificate in the bundle of each host expires.
+    """
+
+    name: str
+    installed: Mapping[str, bool]
+    expiries: Mapping[str, datetime]
+
+
 def render_reconcile_metrics(
-    cluster: str, change: str, expiries: Mapping[str, datetime], result: ReconcileResult
+    cluster: str, change: ChangeSample, rejected: Iterable[RejectedReceipt], completeness: Mapping[str, bool]
 ) -> str:
     """Render the metrics file of ``reconcile``.
 
     Expiries are timestamps instead of remaining days, so that the file stays correct as it ages.
+
+    Args:
+        cluster: The name of the cluster.
+        change: The latest change, or the one that the user has named.
+        rejected: The rejected receipts.
+        completeness: Whether that change and each earlier open one is complete, by name.
     """
-    faults = [rejection.fault for rejection in result.rejected]
-    labels = {"cluster": cluster, "change": change}
+    faults = [rejection.fault for rejection in rejected]
+    labels = {"cluster": cluster, "change": change.name}
     return _render_metrics(
         (
             "bundlegen_host_installed",
-            "Whether the host's latest receipt shows that this change is installed.",
-            [({**labels, "host": outcome.host}, int(outcome.state == "installed")) for outcome in result.hosts],
+            "Whether the host's receipts show that it has this change, or a later one in its place.",
+            [({**labels, "host": host}, int(is_installed)) for host, is_installed in change.installed.items()],
         ),
         (
             "bundlegen_certificate_not_after_seconds",
             "Earliest expiry of the host's certificates, in Unix time.",
-            [({**labels, "host": host}, int(expiry.timestamp())) for host, expiry in expiries.items()],
+            [({**labels, "host": host}, int(expiry.timestamp())) for host, expiry in change.expiries.items()],
         ),
         (
             "bundlegen_receipts_refused",
@@ -44,8 +63,8 @@ def render_reconcile_metrics(
         ),
         (
             "bundlegen_change_complete",
-            "Whether this change is installed on every host and no receipt was rejected.",
-            [(labels, int(result.is_complete))],
+            "Whether this change is done on every host and no receipt was rejected.",
+            [({**labels, "change": name}, int(is_complete)) for name, is_complete in completeness.items()],
         ),
     )
 

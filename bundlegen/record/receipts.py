@@ -1,4 +1,4 @@
-"""Reconciliation of host receipts with a change record.
+"""Host receipts, and their comparison with the change records.
 
 A receipt is untrusted input and is rejected if it contradicts the record. Its own digest reveals damage and careless
 editing. It also contains the digest of the host's previous receipt, which reveals gaps and insertions. Neither digest
@@ -10,17 +10,13 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field
-from datetime import datetime
-from types import MappingProxyType
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, TypeAlias
 
 from pydantic import Field, ValidationError
 
 from bundlegen import layout
 from bundlegen.record.base_model import RecordModel, Sha256Hex, Timestamp
-from bundlegen.record.open_steps import OpenSteps
-from bundlegen.store.entries import STEP_VERBS, ChangeId, ReceiptEntry, is_no_op_run
+from bundlegen.store.entries import ChangeId, ReceiptEntry
 from bundlegen.store.history import SUCCESSFUL_OUTCOMES, UNDONE_OUTCOMES
 from bundlegen.store.receipt_order import order_receipts
 from bundlegen.system.json_model import JsonModel
@@ -32,7 +28,8 @@ _DIGEST_TRAILER: Final = re.compile(r'  "receiptDigest": "([0-9a-f]{64})"\n}\n\Z
 
 Fault: TypeAlias = Literal["unreadable", "altered", "foreign", "replayed"]
 """No receipt is called replayed, but the metrics keep that label for the alerts that name it."""
-State: TypeAlias = Literal["installed", "failed", "undone", "missing"]
+State: TypeAlias = Literal["installed", "superseded", "failed", "undone", "missing"]
+DONE_STATES: Final = ("installed", "superseded")
 
 
 class ChangedFile(JsonModel):
@@ -59,6 +56,13 @@ class NextKeys(JsonModel):
     signature: str = Field(default="", description="a signature made with the host's current key, in Base64")
 
 
+class CheckVerdict(JsonModel):
+    """The result of one preflight check."""
+
+    name: str = ""
+    verdict: str = ""
+
+
 class HostReceipt(JsonModel):
     """A host's report of one installer run (written by templates/shared/steps/receipt.sh)."""
 
@@ -83,9 +87,20 @@ class HostReceipt(JsonModel):
     )
     undone: tuple[str, ...] = Field(default=(), description="the changes that this run rolled back, newest first")
     changed: tuple[ChangedFile, ...]
+    checks: tuple[CheckVerdict, ...] = ()
     next_keys: NextKeys | None = None
     previous_receipt_digest: Sha256Hex | None
     receipt_digest: Sha256Hex = Field(description="SHA-256 of all lines before this field")
+
+    @property
+    def is_configured(self) -> bool | None:
+        """Whether an install has left the host with the bundle's settings and versions, or None without checks.
+
+        Only the task ``renew`` leaves files out, and its check ``configuration`` compares those with the bundle.
+        """
+        if not self.checks:
+            return None
+        return all(check.verdict == "ok" for check in self.checks if check.name == "configuration")
 
 
 class RejectedReceipt(RecordModel):
@@ -97,7 +112,10 @@ class RejectedReceipt(RecordModel):
 
 
 class HostOutcome(RecordModel):
-    """The state of one host. ``receipt`` is the file that shows it, and ``words`` is a description for people."""
+    """The result of a change on one host. ``receipt`` is the file that shows it, and ``words`` describes it for people.
+
+    A host is done if it is ``installed`` or ``superseded``. Otherwise, ``nextStep`` says what to do, for people.
+    """
 
     host: str
     state: State
@@ -106,6 +124,10 @@ class HostOutcome(RecordModel):
     words: str
     payload_digest: str | None = None
     days_to_first_expiry: int
+    superseded_by: str | None = Field(
+        default=None, description="the later change that did the work or removed the host"
+    )
+    next_step: str | None = None
 
 
 class ReceiptFile(NamedTuple):
@@ -121,109 +143,52 @@ class ReceiptFile(NamedTuple):
     file_digest: str
 
 
-class ReconcileResult(NamedTuple):
-    """The result of reconciling receipts with a change.
+class CheckedReceipts(NamedTuple):
+    """The receipts after their comparison with the change records.
 
     Attributes:
-        hosts: The state of each host of the change.
+        accepted: The valid receipts in run order, including those of later changes that undid a recorded one.
         rejected: The receipts that were rejected.
-        accepted: The valid receipts in run order, including those of later changes that rolled this one back.
-        other_change_count: The number of receipts for other changes of the cluster. These are expected, because a host
-            keeps all its receipts in one directory.
-        earlier_hosts: The state of each host, by the name of each earlier change that has a receipt.
-        contradictions: What the receipts prove against the store, each with the remedy.
-        open_steps: The required steps besides the installs that no receipt confirms.
+        unrelated: The receipts of the cluster's other changes. These are expected, because a host keeps all its
+            receipts in one directory.
     """
 
-    hosts: tuple[HostOutcome, ...]
+    accepted: tuple[ReceiptFile, ...]
     rejected: tuple[RejectedReceipt, ...]
-    accepted: tuple[ReceiptFile, ...] = ()
-    other_change_count: int = 0
-    earlier_hosts: Mapping[str, tuple[HostOutcome, ...]] = MappingProxyType({})
-    contradictions: tuple[str, ...] = ()
-    open_steps: OpenSteps = OpenSteps()
-
-    @property
-    def is_complete(self) -> bool:
-        """Whether every step that leaves a receipt has succeeded, and no receipt was rejected or is contrary."""
-        has_problem = self.rejected or self.contradictions or self.open_steps.missing
-        return not has_problem and all(host.state == "installed" for host in self.hosts)
+    unrelated: tuple[ReceiptFile, ...]
 
 
-@dataclass
-class _ChangeCheck:
-    """One change with its hosts by name, and the receipts that ran it or rolled it back."""
-
-    change: ChangeRecord
-    hosts: dict[str, RecordHost]
-    accepted: list[ReceiptFile] = field(default_factory=list)
-
-    def find_fault(self, file: ReceiptFile) -> tuple[Fault, str] | None:
-        """Return the first reason to reject a receipt. That of a later change cannot be checked."""
-        if file.receipt.cluster == self.change.cluster and file.receipt.change != self.change.change:
-            return None
-        return next(_find_faults(self.change, self.hosts, file), None)
-
-    def determine_outcomes(self, known_digests: Collection[str], now: datetime) -> tuple[HostOutcome, ...]:
-        return tuple(_determine_outcome(host, self.accepted, known_digests, now) for host in self.change.hosts)
-
-
-def reconcile_receipts(
-    change: ChangeRecord,
-    receipts: Iterable[ReceiptFile | RejectedReceipt],
-    now: datetime,
-    refusals: Mapping[str, str] | None = None,
-    earlier_changes: Sequence[ChangeRecord] = (),
+def check_receipts(
+    cluster: str,
+    records: Sequence[ChangeRecord],
+    receipts: Collection[ReceiptFile | RejectedReceipt],
     unrelated: Collection[str] = (),
-) -> ReconcileResult:
-    """Check receipts against a change and determine the state of each host.
+) -> CheckedReceipts:
+    """Compare each receipt with the record of its change.
 
     Args:
-        change: The change that the receipts should confirm.
+        cluster: The name of the cluster.
+        records: The records that are at hand.
         receipts: The result of :func:`parse_receipt` for each receipt.
-        now: The current time, used to count the days until certificates expire.
-        refusals: Reasons to reject receipts that only the store can know, by the digest of the receipt file.
-        earlier_changes: Other changes of the cluster, whose receipts are checked too instead of being skipped.
         unrelated: The digests of the receipt files that belong to other changes or builds, whatever names they have.
     """
-    rejected: list[RejectedReceipt] = []
-    parsed: list[ReceiptFile] = []
-    for result in receipts:
-        if isinstance(result, RejectedReceipt):
-            rejected.append(result)
-        else:
-            parsed.append(result)
-    checks = {
-        record.change: _ChangeCheck(record, {host.name: host for host in record.hosts})
-        for record in (*earlier_changes, change)
-    }
-    accepted: list[ReceiptFile] = []
-    other_changes: list[ReceiptFile] = []
-    for file in sort_receipt_files(parsed):
-        is_own_cluster = file.receipt.cluster == change.cluster
-        names = dict.fromkeys((file.receipt.change, *file.receipt.undone) if is_own_cluster else (change.change,))
-        affected = [checks[name] for name in names if name in checks]
-        if not affected or file.file_digest in unrelated:
-            other_changes.append(file)
-            continue
-        fault = affected[0].find_fault(file)
-        if fault is None and refusals and file.file_digest in refusals:
-            fault = "altered", refusals[file.file_digest]
-        if fault:
+    rejected = [file for file in receipts if isinstance(file, RejectedReceipt)]
+    accepted, others = [], []
+    hosts_by_change = {record.change: {host.name: host for host in record.hosts} for record in records}
+    for file in sort_receipt_files(file for file in receipts if isinstance(file, ReceiptFile)):
+        receipt = file.receipt
+        if receipt.cluster != cluster:
+            why = f"belongs to change {receipt.change} of cluster {receipt.cluster}"
+            rejected.append(RejectedReceipt(receipt=file.name, fault="foreign", why=why))
+        elif file.file_digest in unrelated or hosts_by_change.keys().isdisjoint((receipt.change, *receipt.undone)):
+            others.append(file)
+        elif receipt.change in hosts_by_change and (
+            fault := next(_find_faults(hosts_by_change[receipt.change], receipt), None)
+        ):
             rejected.append(RejectedReceipt(receipt=file.name, fault=fault[0], why=fault[1]))
-            continue
-        accepted.append(file)
-        for check in affected:
-            check.accepted.append(file)
-    known_digests = frozenset(file.file_digest for file in (*accepted, *other_changes))
-    outcomes = {name: check.determine_outcomes(known_digests, now) for name, check in checks.items()}
-    return ReconcileResult(
-        hosts=outcomes.pop(change.change),
-        rejected=tuple(rejected),
-        accepted=tuple(accepted),
-        other_change_count=len(other_changes),
-        earlier_hosts={name: hosts for name, hosts in outcomes.items() if checks[name].accepted},
-    )
+        else:
+            accepted.append(file)
+    return CheckedReceipts(tuple(accepted), tuple(rejected), tuple(others))
 
 
 def sort_receipt_files(files: Iterable[ReceiptFile]) -> list[ReceiptFile]:
@@ -257,15 +222,13 @@ def parse_receipt(name: str, text: str) -> ReceiptFile | RejectedReceipt:
     return ReceiptFile(name, receipt, hashlib.sha256(text.encode()).hexdigest())
 
 
-def _find_faults(change: ChangeRecord, hosts: dict[str, RecordHost], file: ReceiptFile) -> Iterator[tuple[Fault, str]]:
-    """Yield the ways in which a receipt contradicts the record.
+def _find_faults(hosts: Mapping[str, RecordHost], receipt: HostReceipt) -> Iterator[tuple[Fault, str]]:
+    """Yield the ways in which a receipt contradicts the record of its change, given the hosts in that.
 
     Its times, its machine ID and its predecessor are no such evidence. Clocks are set back, clones share an ID, and a
     machine that was reverted to a snapshot forgets its receipts.
     """
-    receipt, host = file.receipt, hosts.get(file.receipt.host)
-    if receipt.cluster != change.cluster:
-        yield "foreign", f"belongs to change {receipt.change} of cluster {receipt.cluster}"
+    host = hosts.get(receipt.host)
     if host is None:
         yield "foreign", f"is from {receipt.host}, which is not a host in this change"
         return
@@ -294,48 +257,6 @@ def _find_mismatched_files(receipt: HostReceipt, host: RecordHost) -> Iterator[s
             yield changed.path
 
 
-def _determine_outcome(
-    host: RecordHost, accepted: Sequence[ReceiptFile], known_digests: Collection[str], now: datetime
-) -> HostOutcome:
-    """Determine the state of a host from its latest accepted receipt.
-
-    Args:
-        host: The host to evaluate.
-        accepted: The accepted receipts of all hosts, in run order.
-        known_digests: The digests of all usable receipts, to detect that a predecessor is missing.
-        now: The current time.
-    """
-    days = (host.first_expiry - now).days
-    host_files = [file for file in accepted if file.receipt.host == host.name and file.receipt.verb not in STEP_VERBS]
-    if not host_files:
-        return HostOutcome(host=host.name, state="missing", words="no valid receipt", days_to_first_expiry=days)
-    latest = host_files[-1]
-    state, description = classify_run(latest.receipt)
-    effective_runs = [file for file in host_files if not is_no_op_run(file.receipt.verb, file.receipt.outcome)]
-    if latest.receipt.outcome == "repair-undone":
-        # The failures since the install were those of the repair that has now been rolled back.
-        effective_runs = [file for file in effective_runs if classify_run(file.receipt)[0] != "failed"]
-    if effective_runs and effective_runs[-1] != latest and classify_run(effective_runs[-1].receipt)[0] == "installed":
-        # A later run of the same bundle failed and rolled back to this successful install.
-        latest, state, description = (
-            effective_runs[-1],
-            "installed",
-            f"ran this change's bundle; a later run reported {description}",
-        )
-    if any(file.receipt.previous_receipt_digest not in (*known_digests, None) for file in host_files):
-        description += "; an earlier receipt was not provided"
-    ran_earlier_bundle = latest.receipt.payload_digest in host.earlier_payload_digests
-    return HostOutcome(
-        host=host.name,
-        state=state,
-        receipt=latest.name,
-        ended_at=latest.receipt.ended_at,
-        words=description,
-        payload_digest=latest.receipt.payload_digest if ran_earlier_bundle else host.payload_digest,
-        days_to_first_expiry=days,
-    )
-
-
 def classify_run(receipt: HostReceipt | ReceiptEntry) -> tuple[State, str]:
     """Return the state that a run left its host in, and a description of it."""
     if receipt.exit_code != 0:
@@ -345,6 +266,8 @@ def classify_run(receipt: HostReceipt | ReceiptEntry) -> tuple[State, str]:
         return "installed", "ran this change's bundle"
     if receipt.outcome == "prepared":
         return "missing", "was prepared, but not restored"
+    if receipt.outcome == "stopped":
+        return "missing", "was only stopped"
     if receipt.outcome in UNDONE_OUTCOMES:
         return "undone", f"was reverted by {receipt.verb}"
     return "failed", f"{receipt.verb}: {receipt.outcome}"

@@ -106,11 +106,16 @@ def format_step_visit(change: ChangeRecord, step: Step, command: str) -> str:
 
 def format_rollback_visit(cluster: str, change: HistoryEntry, host: str) -> str:
     """Return the line that verifies the bundle of a change that ``host`` has run, and rolls the change back."""
+    return format_change_visit(cluster, change, host, "rollback")
+
+
+def format_change_visit(cluster: str, change: HistoryEntry, host: str, arguments: str) -> str:
+    """Return the line that verifies the bundle of a change that ``host`` has run, and runs one of its verbs."""
     directory = name_drive_directory(cluster, change.name)
     # The host may have run an earlier build of a regenerated change, which had no key.
     if change.spec.get("trust") or (change.signing_keys and not change.earlier_builds):
-        return format_visit(format_directory_command("rollback"), directory)
-    command = format_bundle_command(layout.bundle_name(host), "rollback")
+        return format_visit(format_directory_command(arguments), directory)
+    command = format_bundle_command(layout.bundle_name(host), arguments)
     return format_visit(command, directory, writes_back=True, checksum=change.hosts[host].sha256)
 
 

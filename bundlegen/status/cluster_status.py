@@ -26,7 +26,7 @@ from bundlegen.plan.recorded_spec import parse_recorded_spec
 from bundlegen.record.status import ClusterStatus, HostStatus
 from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.status.missing_files import MissingFiles, find_missing_files, list_plain_key_warnings
-from bundlegen.status.open_steps import find_open_cluster_steps
+from bundlegen.status.next_steps import find_open_cluster_steps
 from bundlegen.status.preconditions import list_unmet_preconditions
 from bundlegen.status.unsafe_installer import list_unsafe_installer_warnings
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
@@ -125,7 +125,7 @@ def _summarize_history(store: Path, name: str, info: StoreInfo, history: History
         ca_expiry=ca_expiry,
         hosts=tuple(load_host_statuses(store, info, history, latest)),
         validity=parse_recorded_spec(latest).pki.certificate_validity_period,
-        open_steps=find_open_cluster_steps(history, latest),
+        open_steps=find_open_cluster_steps(name, history),
     )
 
 

@@ -317,6 +317,8 @@ class ReceiptEntry(_Line):
         change_id: The ID of the change, or empty if the bundle had none.
         operator: The user behind sudo, or empty.
         health: What the health check of an install found, or empty.
+        is_configured: Whether an install has left the host with the bundle's settings and versions, which a renewal
+            may not. None if the receipt does not show it, or was imported before 0.13.
     """
 
     entry: Literal["receipt"] = "receipt"
@@ -334,6 +336,7 @@ class ReceiptEntry(_Line):
     change_id: ChangeId = ""
     operator: str = ""
     health: str = ""
+    is_configured: bool | None = None
 
     def get_chain_link(self) -> tuple[float, str, str | None]:
         """Return what ``order_receipts`` sorts by."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Container, Mapping, Sequence
+from collections.abc import Callable, Collection, Container, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import pairwise, takewhile
@@ -146,6 +146,14 @@ class History:
         """Every build of every change, including those that were replaced or withdrawn."""
         return tuple(entry for entry in self.entries if isinstance(entry, HistoryEntry))
 
+    @cached_property
+    def builds_by_number(self) -> Mapping[int, Sequence[HistoryEntry]]:
+        """The items of ``builds`` by the number of their change."""
+        builds: dict[int, list[HistoryEntry]] = {}
+        for build in self.builds:
+            builds.setdefault(build.number, []).append(build)
+        return builds
+
     @property
     def unlisted_receipts(self) -> tuple[str, ...]:
         """The shortened digests of the receipts that no change lists as known."""
@@ -205,19 +213,7 @@ class History:
     @cached_property
     def _last_receipts_by_change(self) -> Mapping[int, Mapping[str, ReceiptEntry]]:
         """The result of ``find_last_receipts`` for each change. The order of import does not matter."""
-        last: dict[int, dict[str, ReceiptEntry]] = {}
-        settled: dict[tuple[int, str], ReceiptEntry] = {}
-        for receipt in self.runs:
-            for number in {receipt.number, *receipt.undone}:
-                key = number, receipt.host
-                if receipt.is_evidence_for(number):
-                    last.setdefault(number, {})[receipt.host] = receipt
-                    if _is_success(receipt) or receipt.outcome in UNDONE_OUTCOMES:
-                        settled[key] = receipt
-                elif receipt.outcome == "repair-undone" and key in settled and _is_success(settled[key]):
-                    # The failures since that install were those of a repair, which has now been rolled back.
-                    last[number][receipt.host] = settled[key]
-        return last
+        return find_deciding_runs((number, run) for run in self.runs for number in {run.number, *run.undone})
 
     @property
     def possibly_running_members(self) -> tuple[NamedAddress, ...]:
@@ -381,6 +377,26 @@ class History:
             for host in change.hosts.keys() & by_host.keys():
                 by_host[host].append(change)
         return by_host
+
+
+def find_deciding_runs(runs: Iterable[tuple[int, ReceiptEntry]]) -> Mapping[int, Mapping[str, ReceiptEntry]]:
+    """Return the last run that has installed all or part of a change, or undone it, by change number and host.
+
+    Args:
+        runs: The runs in order, each with the number of a change that it concerns.
+    """
+    last: dict[int, dict[str, ReceiptEntry]] = {}
+    settled: dict[tuple[int, str], ReceiptEntry] = {}
+    for number, run in runs:
+        key = number, run.host
+        if run.is_evidence_for(number):
+            last.setdefault(number, {})[run.host] = run
+            if _is_success(run) or run.outcome in UNDONE_OUTCOMES:
+                settled[key] = run
+        elif run.outcome == "repair-undone" and key in settled and _is_success(settled[key]):
+            # The failures since that install were those of a repair, which has now been rolled back.
+            last[number][run.host] = settled[key]
+    return last
 
 
 def _is_success(receipt: ReceiptEntry) -> bool:

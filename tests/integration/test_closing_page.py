@@ -33,7 +33,7 @@ def test_page_has_every_run_of_its_change_and_what_is_open(tmp_path: Path) -> No
     assert "Ticket: CHG7" in page
     assert any(line.endswith(file_sha256(change / "SHA256SUMS")) for line in page)
     assert page[2].startswith("Result: The change is NOT complete. 1 of 2")
-    assert page[page.index("Still open:") + 1] == "* infra1: failed (install: rollback-incomplete)"
+    assert page[page.index("Still open:") + 1].startswith("* infra1: failed (install: rollback-incomplete). Correct")
 
     status, page = reconcile("third", "infra1", endedAt="2099-01-01T00:00:00Z")
     assert status == 0
@@ -62,7 +62,7 @@ def test_page_has_the_summary_the_missing_command_and_the_steps_without_receipts
     status, page = reconcile("infra0")
     assert status == 6
     assert re.search(r"^Summary: This change creates the etcd cluster prod with 2 members for \S+ \S+\.$", page, re.M)
-    assert f"* infra1: missing (no valid receipt). Its command in the procedure: {install}\n" in page
+    assert f"* infra1: missing (no valid receipt). Run there: {install}\n" in page
 
     status, page = reconcile("infra1")
     assert status == 0

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from bundlegen.errors import UsageError, VerificationError
 from bundlegen.host_files.documents import Kind, find_documents
 from bundlegen.host_files.reader import HostFiles, read_host_files
-from bundlegen.host_files.receipt_files import read_receipts
+from bundlegen.host_files.receipt_files import ReceiptSearch
 from bundlegen.host_files.report_files import read_reports
 from tests.support.manglings import READABLE, UNREADABLE, make_zip
 
@@ -136,7 +136,7 @@ def test_documents_joined_into_one_file_are_all_read_or_refused(tmp_path: Path) 
 @pytest.mark.parametrize("text", [json.dumps(json.loads(RECEIPT), indent=4), RECEIPT.replace("d-w", "d\u2013w")])
 def test_receipt_that_an_editor_has_changed_is_rejected_with_the_cause(tmp_path: Path, text: str) -> None:
     (tmp_path / "a.json").write_text(text)
-    [rejected] = read_receipts([tmp_path], "prod-etcd").receipts
+    [rejected] = ReceiptSearch([tmp_path]).select_receipts("prod-etcd").receipts
     assert "edited or reformatted" in rejected.why
 
 

@@ -8,13 +8,14 @@ from typing import get_args
 
 import pytest
 
+from bundlegen.layout import APPLY_COMMAND
 from bundlegen.plan.operations.registry import OPERATIONS
 from bundlegen.record.procedure import Procedure, StepKind
 from bundlegen.record.step_kinds import STEP_KINDS
 from tests.support.frozen import thaw_case
 from tests.support.team import Host, Workstation
 
-COMPLETE = "The change is complete."
+COMPLETE = " is complete."
 SNAPSHOT = f"--snapshot sha256:{'5' * 64}"
 CONTROL_PLANE = {"hosts": [{"name": "cp0", "address": "10.0.0.21"}]}
 # No bundle succeeds without these steps, or they change no host.
@@ -150,7 +151,8 @@ def test_store_remembers_a_missing_step_until_a_receipt_confirms_it(site, tmp_pa
     assert len(list_missing(6)) == 1
     site.run("renew cluster.yaml")
     run_bundles("3-renew")
-    assert len(list_missing(0)) == 1, "a renewal has no link of its own"
+    # A renewal has no link of its own, and the host now refuses the bundle of the earlier change.
+    assert list_missing(6) == [("cp0", f"sudo {APPLY_COMMAND} /mnt/usb/prod-3-renew link", "there is no receipt")]
     assert list_missing(0, "link", "linked") == []
 
 
@@ -217,7 +219,7 @@ def test_status_prints_only_its_table_during_a_year_with_unlisted_control_planes
 
 
 @pytest.mark.parametrize("is_imported", [True, False])
-def test_drive_of_one_host_does_not_count_the_hosts_of_an_earlier_change(site, tmp_path, is_imported):
+def test_drive_of_one_host_shows_an_earlier_change_only_while_it_is_open(site, tmp_path, is_imported):
     site.host_count = 2
     site.edit()
     site.run("build cluster.yaml")
@@ -231,9 +233,8 @@ def test_drive_of_one_host_does_not_count_the_hosts_of_an_earlier_change(site, t
     first.install(site.output / "2-renew")
     first.copy_receipts(tmp_path)
     command = f"reconcile cluster.yaml {tmp_path}/receipts"
-    assert re.findall(r"\d of \d hosts have run change \S+", site.run(command)) == [
-        "1 of 1 hosts have run change 2-renew"
-    ]
+    counts = re.findall(r"(\d of \d) hosts have run change (\S+)", site.run(command, 0 if is_imported else 6))
+    assert counts == [("1 of 1", "2-renew"), *([] if is_imported else [("1 of 2", "create")])]
     earlier = json.loads(site.attempt(f"{command} --json").stdout)["earlierChanges"]["create"]
     assert [host["state"] for host in earlier] == ["installed", "installed" if is_imported else "missing"]
 

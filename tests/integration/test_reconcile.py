@@ -115,10 +115,14 @@ def test_receipts_of_many_changes_are_checked_and_imported_in_one_call(tmp_path:
             (tmp_path / f"receipts/{name}-{index}.json").write_bytes(records.make_receipt_json(record, index, **times))
     assert "specify out/prod instead" in run_bundlegen(tmp_path, "reconcile", "out/prod/create", "receipts").stderr
 
-    # A host may skip a change, so only the latest one decides the exit status.
+    # A host may skip a change, if a later one includes it.
     report = json.loads(run_bundlegen(tmp_path, "reconcile", "out/prod", "receipts", "--pki", "pki", "--json").stdout)
     assert (report["change"], list(report["earlierChanges"])) == ("3-configure", ["create", "2-configure"])
-    assert [host["state"] for host in report["earlierChanges"]["2-configure"]] == ["installed", "installed", "missing"]
+    assert [host["state"] for host in report["earlierChanges"]["2-configure"]] == [
+        "installed",
+        "installed",
+        "superseded",
+    ]
     assert [entry["number"] for entry in read_history_entries(tmp_path, "receipt")] == [1, 1, 1, 2, 2, 3, 3, 3]
 
     path = tmp_path / "receipts/create-0.json"

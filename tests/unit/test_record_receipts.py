@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import json
 from datetime import timedelta
 from hashlib import sha256
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bundlegen.record import metrics
-from bundlegen.record.receipts import ReconcileResult, parse_receipt, reconcile_receipts
+from bundlegen.commands.reconcile_report import Report
+from bundlegen.host_files.reconciliation import Evidence, reconcile_with_records
+from bundlegen.record.receipts import HostOutcome, parse_receipt
 from bundlegen.record.schema import ChangeRecord
 from tests.support import records
 from tests.support.records import ISSUED, make_receipt_json
@@ -21,16 +24,23 @@ CHANGE = ChangeRecord.model_validate(RECORD)
 NOW = ISSUED + timedelta(days=5)
 
 
-def reconcile(*contents: bytes) -> ReconcileResult:
+def reconcile(*contents: bytes) -> SimpleNamespace:
+    """Return what ``reconcile`` reports about the receipts, given only the record."""
     texts = (content.decode(errors="replace") for content in contents)
-    return reconcile_receipts(CHANGE, [parse_receipt(f"r{index}.json", text) for index, text in enumerate(texts)], NOW)
+    receipts = [parse_receipt(f"r{index}.json", text) for index, text in enumerate(texts)]
+    evidence = Evidence(CHANGE.cluster, [CHANGE], receipts, covers_cluster=False)
+    state = reconcile_with_records(evidence)
+    expiries = {host.name: host.first_expiry for host in CHANGE.hosts}
+    report = Report(CHANGE.cluster, state, evidence.runs, lambda _: expiries, NOW)
+    hosts = [HostOutcome.model_validate_json(json.dumps(host)) for host in report.build_json([], {})["hosts"]]
+    return SimpleNamespace(hosts=hosts, is_complete=state.is_complete, report=report, **state.receipts._asdict())
 
 
 def make_install_receipts() -> list[bytes]:
     return [make_receipt_json(RECORD, host) for host in range(3)]
 
 
-def list_rejections(result: ReconcileResult) -> list[tuple[str, str]]:
+def list_rejections(result: SimpleNamespace) -> list[tuple[str, str]]:
     return [(entry.receipt, entry.fault) for entry in result.rejected]
 
 
@@ -81,17 +91,19 @@ def test_receipt_from_elsewhere_is_rejected_as_foreign(changes: dict[str, Any], 
     assert result.rejected[0].why == why
 
 
-def test_receipts_of_other_changes_count_only_if_they_revert_this_one() -> None:
+def test_later_change_and_uninstall_leave_a_success_true() -> None:
     install_receipts = make_install_receipts()
     later = make_receipt_json(RECORD, 0, minutes=90, change="2-configure", payloadDigest="a" * 64)
     result = reconcile(*install_receipts, later)
-    assert (result.is_complete, result.other_change_count, len(result.accepted)) == (True, 1, 3)
+    assert (result.is_complete, len(result.unrelated), len(result.accepted)) == (True, 1, 3)
     after = {"previousReceiptDigest": sha256(later).hexdigest(), "change": "2-configure", "payloadDigest": "a" * 64}
     uninstall_receipt = make_receipt_json(
         RECORD, 0, minutes=99, verb="uninstall", outcome="uninstalled", undone=["2-configure", "create"], **after
     )
     result = reconcile(*install_receipts, later, uninstall_receipt)
-    assert (result.hosts[0].state, result.hosts[0].words) == ("undone", "was reverted by uninstall")
+    assert (result.is_complete, result.hosts[0].state) == (True, "installed")
+    assert result.hosts[0].words.endswith("the host was uninstalled afterward")
+    assert 'host="infra0"} 0' in result.report.render_metrics()
     assert result.rejected == ()
 
 
@@ -109,12 +121,11 @@ def make_follow_up_receipt(after: bytes, verb: str = "rollback", outcome: str = 
     )
 
 
-@pytest.mark.parametrize(("verb", "outcome"), [("rollback", "rolled-back"), ("uninstall", "uninstalled")])
-def test_latest_receipt_determines_the_state(verb: str, outcome: str) -> None:
+def test_rollback_undoes_a_success() -> None:
     first = make_receipt_json(RECORD)
-    result = reconcile(make_follow_up_receipt(first, verb, outcome), first)
+    result = reconcile(make_follow_up_receipt(first), first)
     assert result.hosts[0].state == "undone"
-    assert result.hosts[0].words == f"was reverted by {verb}"
+    assert result.hosts[0].words == "was reverted by rollback"
     assert not result.is_complete
 
 
@@ -175,10 +186,7 @@ def test_damage_at_any_offset_invalidates_a_receipt(noise: bytes, offset: int) -
 
 
 def test_metrics_reflect_the_reconcile_result() -> None:
-    expiries = {host.name: host.first_expiry for host in CHANGE.hosts}
-    text = metrics.render_reconcile_metrics(
-        CHANGE.cluster, CHANGE.change, expiries, reconcile(*make_install_receipts()[:2], b"{")
-    )
+    text = reconcile(*make_install_receipts()[:2], b"{").report.render_metrics()
     values = dict(line.rsplit(" ", 1) for line in text.splitlines() if not line.startswith("#"))
     common = 'cluster="prod-etcd",change="create"'
     assert values[f'bundlegen_host_installed{{{common},host="infra1"}}'] == "1"
