@@ -312,13 +312,14 @@ COMMAND_DEFINITIONS: Final = {
         CommandDefinition(
             "reconcile",
             "[CHANGE] RECEIPT...",
-            "check the hosts' receipts against a change",
-            "Reports which hosts have run the change. Exits with status 6 unless every host has run its bundle and "
-            "no receipt is rejected. Given a specification, also imports the accepted receipts into the store, so "
-            "that later commands know which hosts have run the change. With pki.keys: host, this includes the hosts' "
-            "next keys. Given a directory or change.json, imports them only if you add --pki. A host that has run a "
-            "withdrawn or unknown change also causes status 6. For each change with a ticket and newly imported "
-            "receipts, writes CLUSTER-CHANGE.closing.txt, the page that closes the ticket, next to its ZIP file. "
+            "import the hosts' receipts, and report what is still open",
+            "Given a specification, imports the accepted receipts into the store, so that later commands know which "
+            "hosts have run a change. With pki.keys: host, this includes the hosts' next keys. Then judges the latest "
+            "change, and each earlier one whose receipts or directory it has found. Exits with status 6 if one of them "
+            "is open, if a receipt is rejected, or if a host has run a withdrawn or unknown change. Given a change "
+            "directory or change.json, judges only that change, and imports the receipts only if you add --pki. For "
+            "each change with a ticket, keeps CLUSTER-CHANGE.closing.txt up to date, the page that closes the ticket, "
+            "next to its ZIP file. It never replaces a page that you have edited. "
             "Several specifications can come before the receipts.",
             (*_DIRECTORY_OPTIONS, "--metrics", "--json", "--verbose"),
             grammar="RECEIPT...",
