@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from functools import partial
-from typing import Literal, TypeAlias
+from typing import Literal, TypeAlias, final
 
 from typing_extensions import TypedDict
 
@@ -24,6 +24,7 @@ from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system.console import Console
 
 
+@final
 class BuildOutput(TypedDict):
     """A change that was built. ``written`` is false if its directory was already up to date.
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import fields
-from typing import Literal
+from typing import Literal, final
 
 from typing_extensions import TypedDict
 
@@ -19,6 +19,7 @@ from bundlegen.store.entries import Request, Ticket
 from bundlegen.system.console import Console
 
 
+@final
 class NothingDueOutput(TypedDict):
     """The result when no host needs the requested operation. ``nothingDue`` gives the reason."""
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias
+from typing import Literal, TypeAlias, final
 
 from typing_extensions import TypedDict
 
@@ -51,6 +51,7 @@ class PlanHostOutput(PlanBundleOutput):
     removes: list[str]
 
 
+@final
 class PlanOutput(TypedDict):
     """The change that would be built. ``new`` is false if it has been built before.
 
