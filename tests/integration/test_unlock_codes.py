@@ -89,6 +89,14 @@ def test_new_codes_come_with_a_new_machine_or_ca_key_and_earlier_changes_still_r
     }
 
 
+@pytest.mark.parametrize("command", [("renew",), ("restore", *SNAPSHOT)], ids=lambda command: command[0])
+def test_new_machine_id_brings_a_new_code(operator: Operator, command: tuple[str, ...]) -> None:
+    edit(operator, machineID="a" * 32)
+    assert list_new_codes(operator, *command) == []  # This only pins the machine that the host already is.
+    edit(operator, machineID="b" * 32)
+    assert list_new_codes(operator, *command, "--new") == ["infra2"]
+
+
 def test_withdrawal_brings_back_the_earlier_code_and_keeps_the_withdrawn_one(operator: Operator) -> None:
     first = list_codes(operator)
     operator.run("replace", "infra1")
