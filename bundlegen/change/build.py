@@ -12,7 +12,7 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub
-from bundlegen.change import ca_keys, correction, messages, regeneration, saved_stub
+from bundlegen.change import ca_keys, correction, messages, regeneration, restore_test, saved_stub
 from bundlegen.change.certificates import obtain_certificates
 from bundlegen.change.contents import write_change_files
 from bundlegen.change.history_entry import make_history_entry
@@ -97,7 +97,7 @@ def build_change(
     """
     # 1. Read the inputs.
     inputs = read_inputs(spec, request, settings)
-    stub = saved_stub.obtain_stub(inputs.store)
+    stub = saved_stub.obtain_stub(inputs.real_store)
     with ExitStack() as stack:
         # A new store is created only after the last question, so that a refusal leaves nothing on disk.
         store = stack.enter_context(_lock_store(inputs)) if os.path.lexists(inputs.store) else None
@@ -109,12 +109,15 @@ def build_change(
         on_planned(plan)
 
         # 3. Ask every question before the work begins.
-        confirm_new_ca(inputs.spec, settings.pki, request)
+        if inputs.test is None:
+            confirm_new_ca(inputs.spec, settings.pki, request)
         ca_keys.request_passphrases(plan)
         sign = stack.enter_context(_open_signer(plan))
 
         # 4. Issue the certificates. 5. Write, verify and sign the files. 6. Record and publish the change.
         store = store or stack.enter_context(_lock_store(inputs))
+        if inputs.test is not None:
+            store = stack.enter_context(restore_test.open_throwaway_store(store.path))
         remove_unfinished_changes(inputs.cluster_output)
         if plan.outcome.name == "keep":
             result = BuildResult(files.load_change_record(plan.directory), (), (), False, plan, plan.history)
@@ -148,9 +151,11 @@ def _write_change(
     """Stage, verify and sign the change, and then record and publish it."""
     ca_keys.record_cas(plan, issued, store.path, plan.history)
     saved_stub.save_stub(store.path, stub)
-    codes = change_codes.obtain_codes(plan, store.path)
+    codes = change_codes.obtain_codes(plan, plan.store)
     had_signature = (plan.directory / layout.SIGNATURE_FILE).exists()
     with staging_directory(plan.directory) as staging:
+        if plan.restore_test_of and plan.snapshot_source is not None and not plan.seals_snapshot:
+            sealed_snapshot.write_plain_snapshot(staging, plan, plan.snapshot_source)
         record, checksums, payload, identity = write_change_files(staging, plan, issued, codes, store, stub, progress)
         if sign is not None:
             staging.write(layout.SIGNATURE_FILE, [_read_reusable_signature(checksums, plan) or sign(checksums)])

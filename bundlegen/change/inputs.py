@@ -10,18 +10,21 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.change import correction
+from bundlegen.change.restore_test import RestoreTest, read_restore_test, require_spare_address
 from bundlegen.change.store_location import require_expected_store
 from bundlegen.errors import ConflictError
 from bundlegen.forks.contradictions import find_divergence
 from bundlegen.output.directory import require_output_outside_store
+from bundlegen.output.ownership import Build, list_builds
 from bundlegen.payload.downloads import Downloads, read_downloads
 from bundlegen.plan.defaults import apply_first_release_defaults
 from bundlegen.plan.operations.registry import get_operation
 from bundlegen.snapshot.validation import resolve_snapshot_digest
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.restore_test import derive_test_cluster
 from bundlegen.store import history_file
-from bundlegen.store.entries import Request
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.history import History
 from bundlegen.store.private_files import STORE_JSON, require_private_dir
 from bundlegen.store.store import load_recorded_specs, require_unchanged_ca
@@ -48,6 +51,7 @@ class BuildSettings:
         existing: Whether the store must already exist.
         snapshot: The file of the snapshot to restore, or its checksum. The history records only the checksum.
         accept_loss: Whether to restore a snapshot that is known to be another cluster's.
+        test_on: The address of the spare machine, if the restore is only a test.
     """
 
     output: Path
@@ -63,6 +67,7 @@ class BuildSettings:
     existing: bool = False
     snapshot: str | None = None
     accept_loss: bool = False
+    test_on: str = ""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -75,6 +80,8 @@ class Inputs:
         settings: Where and how to build.
         history: The history of the cluster's store, which is empty if there is no store yet.
         now: The time of issuance.
+        test: In a restore test, the real cluster and the earlier tests. The other attributes and the directories are
+            then those of the temporary cluster.
     """
 
     downloads: Downloads
@@ -82,6 +89,7 @@ class Inputs:
     settings: BuildSettings
     history: History
     now: datetime
+    test: RestoreTest | None = None
 
     @property
     def spec(self) -> Cluster:
@@ -94,6 +102,11 @@ class Inputs:
         return self.settings.pki / self.spec.name
 
     @property
+    def real_store(self) -> Path:
+        """The store of the user's cluster, which a restore test only reads."""
+        return self.store if self.test is None else self.settings.pki / self.test.cluster.name
+
+    @property
     def cluster_output(self) -> Path:
         """The directory that contains the cluster's change directories."""
         return self.settings.output / self.spec.name
@@ -102,6 +115,10 @@ class Inputs:
     def has_only_history(self) -> bool:
         """Whether the store is a copy of the history, which has no secrets. That is enough for a preview."""
         return bool(self.history.changes) and not os.path.lexists(self.store / STORE_JSON)
+
+    def list_builds(self, history: History, name: str) -> list[Build]:
+        """Return the builds that may have written files for the change ``name``."""
+        return list_builds(history, name) if self.test is None else [*self.test.builds]
 
 
 def read_inputs(spec: Path, request: Request, settings: BuildSettings) -> Inputs:
@@ -112,6 +129,8 @@ def read_inputs(spec: Path, request: Request, settings: BuildSettings) -> Inputs
         StoreError: The store is not where it is expected, has forked, or has another CA.
         UsageError: The output directory and the store overlap, the clock is far behind, or the snapshot is unusable.
     """
+    if settings.test_on:
+        return _read_test_inputs(spec, request, settings)
     load_history = cache(history_file.load_history)
     loaded = load_spec(
         spec,
@@ -143,6 +162,25 @@ def read_inputs(spec: Path, request: Request, settings: BuildSettings) -> Inputs
     now = clock.issuing_time(allow_skew=settings.source_date)
     inputs = Inputs(downloads=downloads, request=request, settings=settings, history=history, now=now)
     return _continue_migration(inputs) if history.is_inherited else inputs
+
+
+def _read_test_inputs(spec: Path, request: Request, settings: BuildSettings) -> Inputs:
+    """Return the inputs for the first change of a temporary cluster, which moves the snapshot in."""
+    recorded = partial(load_recorded_specs, settings.pki)
+    loaded = load_spec(spec, recorded=recorded, tolerates_violations=True, needs_ca=False)
+    cluster, store = loaded.cluster, settings.pki / loaded.cluster.name
+    history = history_file.load_history(store)
+    request = request.model_copy(update={"snapshot": resolve_snapshot_digest(settings.snapshot or "", loaded, store)})
+    temporary = derive_test_cluster(cluster, require_spare_address(settings.test_on, cluster, history))
+    clock.require_usable_clock(temporary.pki.certificate_validity_period, allow_skew=settings.source_date)
+    directory = settings.output / temporary.name / layout.change_name(FIRST_CHANGE_NUMBER, request.operation)
+    require_output_outside_store(directory, settings.pki)
+    test = read_restore_test(cluster, history, directory, settings.pki / temporary.name)
+    # The warnings about the specification concern the real cluster.
+    loaded = replace(loaded, cluster=temporary, warnings=())
+    downloads = read_downloads(loaded, history.latest, settings.output / cluster.name, are_optional=False)
+    now = clock.issuing_time(allow_skew=settings.source_date)
+    return Inputs(downloads=downloads, request=request, settings=settings, history=History(), now=now, test=test)
 
 
 def _continue_migration(inputs: Inputs) -> Inputs:

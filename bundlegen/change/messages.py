@@ -42,6 +42,11 @@ def list_warnings(plan: BuildPlan) -> Iterator[str]:
             yield regeneration.format_regeneration_warning(existing)
         yield from list_clock_warnings(history, plan.inputs.now if plan.outcome.may_issue else clock.now())
     yield from plan.snapshot.warnings
+    if (test := plan.inputs.test) and test.replaced and (ticket := test.replaced.request.ticket.id):
+        yield (
+            f"this test replaces the one for the ticket {ticket}, and has another checksum for the approval; any copy "
+            "of the earlier test still works, and its receipt still counts"
+        )
     yield from map(UrgentWarning, list_precondition_warnings(plan, history))
 
 
@@ -50,6 +55,8 @@ def list_notes(plan: BuildPlan) -> Iterator[str]:
     inputs = plan.inputs
     yield from list_pending_default_notes(plan, inputs.request, plan.history, inputs.spec, inputs.settings.change)
     yield from plan.snapshot.notes
+    if inputs.test is not None and (inputs.test.cluster.trust is not None or plan.settings.sign_key is not None):
+        yield f"a restore test is never signed, so that no host of {plan.restore_test_of} accepts it as a change"
 
 
 def _list_input_warnings(plan: BuildPlan) -> list[str]:
@@ -78,7 +85,7 @@ def _list_input_warnings(plan: BuildPlan) -> list[str]:
                 f"{host} is no longer a control plane, so no bundles are built for it; to clean it up, run this on the "
                 "host and follow its hints: " + mark_command(f"sudo {command}")
             )
-    return [*warnings, *list_new_store_warnings(plan, plan.settings.pki)]
+    return warnings if plan.restore_test_of else [*warnings, *list_new_store_warnings(plan, plan.settings.pki)]
 
 
 def list_key_notes(plan: BuildPlan, cas: Collection[str]) -> Iterator[str]:

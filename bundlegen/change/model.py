@@ -10,6 +10,7 @@ from typing import TypeAlias
 from bundlegen.change.amendment import Amendment
 from bundlegen.change.inputs import BuildSettings, Inputs
 from bundlegen.change.restored_snapshot import SnapshotReview
+from bundlegen.output.ownership import Build
 from bundlegen.payload.change_payload import ChangePayload
 from bundlegen.plan.model import Plan
 from bundlegen.sealing.sealed_snapshot import SnapshotSource
@@ -31,7 +32,6 @@ class BuildPlan(Plan):
         snapshot: What the snapshot of a restore contains.
         snapshot_source: The file from which the sealed snapshot is written, if there is one.
         archive: The path of the ZIP file for the ticket, without a part number or an extension. None if there is none.
-        restore_test_of: In a restore test, the name of the real cluster.
     """
 
     inputs: Inputs
@@ -41,7 +41,6 @@ class BuildPlan(Plan):
     snapshot: SnapshotReview
     snapshot_source: SnapshotSource | None
     archive: Path | None = None
-    restore_test_of: str = ""
 
     @property
     def settings(self) -> BuildSettings:
@@ -62,3 +61,13 @@ class BuildPlan(Plan):
     def history(self) -> History:
         """The complete history, including the withdrawals that ``--amend`` has yet to record."""
         return self.amendment.history
+
+    @property
+    def builds(self) -> list[Build]:
+        """The builds that may have written files into the change directory, or the archive for a ticket."""
+        return self.inputs.list_builds(self.history, self.name)
+
+    @property
+    def restore_test_of(self) -> str:
+        """In a restore test, the name of the real cluster. Otherwise, it is empty."""
+        return "" if self.inputs.test is None else self.inputs.test.cluster.name

@@ -11,6 +11,7 @@ from bundlegen.change.amendment import Amendment, plan_amendment
 from bundlegen.change.inputs import Inputs
 from bundlegen.change.model import BuildPlan
 from bundlegen.change.rejection import require_accepted_signature
+from bundlegen.change.restore_test import add_tested_keys
 from bundlegen.change.restored_snapshot import review_snapshot
 from bundlegen.change.signing_key import find_accepted_key
 from bundlegen.change.store_facts import load_store_facts
@@ -18,7 +19,6 @@ from bundlegen.change.workstation_keys import load_workstation_keys
 from bundlegen.errors import Problem, SpecError, UsageError, VerificationError
 from bundlegen.forks import contradictions
 from bundlegen.output.directory import list_changes_since
-from bundlegen.output.ownership import list_builds
 from bundlegen.output.ticket_archive import choose_archive_path
 from bundlegen.payload.change_payload import prepare_payload
 from bundlegen.pki import entropy
@@ -53,7 +53,7 @@ def plan_build(inputs: Inputs) -> BuildPlan:
     with correction.suggest_withdrawal(history, inputs.spec, inputs.request, store, inputs.now):
         change = _decide_change(inputs, amendment.request, history)
 
-    key = settings.sign_key
+    key = settings.sign_key if inputs.test is None else None
     if settings.change is None:
         key = key or find_accepted_key(inputs.downloads.spec.path, get_signing_trust(change))
     request = protections.complete_request(change, history, settings, is_signed=key is not None)
@@ -68,13 +68,17 @@ def plan_build(inputs: Inputs) -> BuildPlan:
     )
     archive = None
     if change.outcome.name != "keep":
-        archive = choose_archive_path(inputs.cluster_output / change.name, request, list_builds(history, change.name))
+        builds = inputs.list_builds(history, change.name)
+        archive = choose_archive_path(inputs.cluster_output / change.name, request, builds)
+    snapshot = review_snapshot(change, history, inputs)
+    if inputs.test is not None and snapshot.recorded is not None:
+        change = add_tested_keys(change, snapshot.recorded)
     plan = BuildPlan(
         **vars(change),
         inputs=inputs,
         amendment=amendment,
         signing_key=key,
-        snapshot=review_snapshot(change, history, settings, store),
+        snapshot=snapshot,
         snapshot_source=source,
         payload=prepare_payload(change, inputs.downloads, is_exact_rebuild=settings.change is not None),
         archive=archive,
@@ -99,7 +103,7 @@ def _decide_change(inputs: Inputs, request: Request, history: History) -> Plan:
     cluster, locate = inputs.spec, inputs.downloads.spec.locate_field
     leftovers.require_reusable_first_ca(store, cluster, history)
     excused = _list_excused_directories(history, request, rebuilt, cluster_output)
-    _refuse(contradictions.find_output_contradiction(store, history, cluster_output, excused))
+    _require_recorded_directories(inputs, history, excused)
     if rebuilt is None:
         _refuse(contradictions.find_withdrawn_run(store, history, request))
     facts = NO_FACTS
@@ -120,13 +124,15 @@ def _decide_change(inputs: Inputs, request: Request, history: History) -> Plan:
     require_preconditions(change)
     if excused and rebuilt is None and not change.operation.adopts_cluster:
         reproducible = [change.name] if _can_reproduce(change, cluster_output / change.name) else []
-        _refuse(contradictions.find_output_contradiction(store, history, cluster_output, reproducible))
+        _require_recorded_directories(inputs, history, reproducible)
     return change
 
 
 def _settle_outcome(change: Plan, inputs: Inputs, amendment: Amendment, key: Path | None) -> Outcome:
-    """Return the outcome in view of ``--amend``, and of a directory that another version has built."""
+    """Return the outcome in view of the options, and of a directory that another version has built."""
     outcome = change.outcome
+    if inputs.test is not None:
+        return outcome._replace(reason="every restore test is built from scratch")
     if not outcome.may_issue and (version := regeneration.find_version_to_keep(change, inputs, key)):
         outcome = Outcome("keep", f"the directory that bundlegen {version} built is intact")
     if amendment.changes:
@@ -150,6 +156,7 @@ def _check_plan(plan: BuildPlan) -> None:
         protections.require_encrypted_ca_key(plan)
         repetition.require_same_options(plan)
         change_codes.require_original_codes(plan, plan.history, plan.store)
+        repetition.require_original_signing_keys(plan)
         repetition.require_replaceable_directory(plan)
 
 
@@ -190,6 +197,12 @@ def _require_trusted_signing_key(plan: Plan, key: Path | None) -> None:
         if plan.previous_cluster is None or plan.previous_cluster.trust is None:
             hint = signature.TRUSTED_KEY_HINT
         raise UsageError(f"{problem}, so they would refuse this change", hint=hint)
+
+
+def _require_recorded_directories(inputs: Inputs, history: History, excused: list[str]) -> None:
+    """Refuse if the output directory has a change that the history lacks. No history has a restore test."""
+    if inputs.test is None:
+        _refuse(contradictions.find_output_contradiction(inputs.store, history, inputs.cluster_output, excused))
 
 
 def _refuse(contradiction: contradictions.Contradiction | None) -> None:

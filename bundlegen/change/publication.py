@@ -5,12 +5,12 @@ from __future__ import annotations
 from pathlib import Path
 from typing import NamedTuple
 
-from bundlegen.change import regeneration, repetition
+from bundlegen.change import regeneration, repetition, restore_test
 from bundlegen.change.model import BuildPlan
 from bundlegen.forks.contradictions import find_output_contradiction
 from bundlegen.output import ticket_archive
 from bundlegen.output.directory import StagingDirectory
-from bundlegen.output.ownership import list_builds, take_inventory
+from bundlegen.output.ownership import take_inventory
 from bundlegen.store import signing_keys
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.store import Store
@@ -41,7 +41,7 @@ def publish_change(staging: StagingDirectory, plan: BuildPlan, entry: HistoryEnt
         ConflictError: The staged files differ from an earlier build, or another file is in their way. The planning
             has refused what can be known without the files, but the directory may have changed since.
     """
-    directory, builds = plan.directory, list_builds(plan.history, plan.name)
+    directory, builds = plan.directory, plan.builds
     inventory = take_inventory(directory, builds)
     # Another change with the name of a new one shows that the store is an old copy.
     is_taken = (
@@ -63,6 +63,8 @@ def publish_change(staging: StagingDirectory, plan: BuildPlan, entry: HistoryEnt
                 staging, scratch, plan.archive, plan.request, has_readable_keys=has_readable_keys
             )
         ticket_archive.require_free_paths(archive, earlier_archive)
+        if plan.inputs.test is not None:
+            restore_test.keep_records(plan.inputs.test, entry, staging.path, directory, plan.store)
         if new_entry is not None:
             store.append_history(*plan.amendment.withdrawals, new_entry)
         # The rebuild of an earlier change must not bring back the key of an earlier CA.

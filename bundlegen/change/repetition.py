@@ -4,27 +4,32 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 
 from bundlegen import __version__, layout
-from bundlegen.change import regeneration
+from bundlegen.change import ca_keys, regeneration
 from bundlegen.change.model import BuildPlan
-from bundlegen.errors import ConflictError
+from bundlegen.errors import ConflictError, StoreError
 from bundlegen.output.directory import require_directory, require_free_names
-from bundlegen.output.ownership import list_builds, take_inventory
+from bundlegen.output.ownership import take_inventory
 from bundlegen.payload.placement import list_items
 from bundlegen.payload.stored import StoredPayload
 from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.outcome import can_be_replaced
 from bundlegen.plan.request import format_options, lacks_required_signature, strip_change_selection
+from bundlegen.store import signing_keys
 from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.passphrases import MissingPassphraseError
 from bundlegen.system.files import file_sha256
 
 
 def may_replace_files(plan: BuildPlan) -> bool:
     """Return whether the files may differ from those of the earlier build: on request, or by a missing signature."""
     existing = plan.existing_entry
-    if existing is None or plan.settings.replace:
-        return plan.settings.replace
+    if plan.settings.replace or plan.restore_test_of:
+        return True
+    if existing is None:
+        return False
     adds_signature = plan.request == existing.request.model_copy(update={"signed": True})
     is_signed_later = adds_signature and lacks_required_signature(existing) and existing.bundlegen == __version__
     return is_signed_later or bool(plan.amendment.changes)
@@ -73,14 +78,27 @@ def require_harmless_difference(
     raise ConflictError(message, hint=f"{hint}; or, {format_correction_hint(existing.name)}")
 
 
+def require_original_signing_keys(plan: BuildPlan) -> None:
+    """Raise StoreError if the build signs an existing change again, and the store has lost a key that signed it."""
+    existing = plan.existing_entry
+    if existing is None or signing_keys.load_keys(plan.store).keys() >= set(existing.signing_keys):
+        return
+    # A change that is built again with another CA gets another key. The build decides if a passphrase hides the CA.
+    with suppress(MissingPassphraseError):
+        signer = ca_keys.load_active_cas(plan).signer
+        if signer is not None and signer.fingerprint == existing.cas[-1]:
+            hint = signing_keys.format_lost_keys_hint(plan.store)
+            raise StoreError(signing_keys.describe_lost_keys(plan.store, existing), hint=hint)
+
+
 def require_replaceable_directory(plan: BuildPlan) -> None:
     """Raise ConflictError if the change directory has a file that the build would have to replace, and must not."""
     directory, existing = plan.directory, plan.existing_entry
     require_directory(directory)
-    inventory = take_inventory(directory, list_builds(plan.history, plan.name))
+    inventory = take_inventory(directory, plan.builds)
     is_latest_build = existing is not None and inventory.written.get(layout.CHECKSUMS_FILE) == existing.checksums_digest
     # Other files may be what a killed build, or another copy of the store, has written. Only their bytes can tell.
-    if is_latest_build or not os.path.lexists(directory / layout.CHECKSUMS_FILE):
+    if is_latest_build or plan.restore_test_of or not os.path.lexists(directory / layout.CHECKSUMS_FILE):
         require_free_names(directory, _list_new_names(plan), inventory)
     if existing is None or not inventory.written or may_replace_files(plan):
         return
@@ -116,6 +134,8 @@ def _list_new_names(plan: BuildPlan) -> Iterator[str]:
         yield layout.PAYLOAD_FILE
     if plan.seals_snapshot and plan.snapshot_source is not None:
         yield layout.SEALED_SNAPSHOT_FILE
+    elif plan.restore_test_of:
+        yield layout.TESTED_SNAPSHOT_FILE
 
 
 def _list_hosts_with_other_payload(plan: BuildPlan, existing: HistoryEntry) -> Iterator[str]:

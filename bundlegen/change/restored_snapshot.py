@@ -8,7 +8,7 @@ from typing import NamedTuple
 
 from bundlegen.addresses import parse_ip
 from bundlegen.bundle.member import compute_member_ids
-from bundlegen.change.inputs import BuildSettings
+from bundlegen.change.inputs import Inputs
 from bundlegen.errors import ConflictError, VerificationError
 from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
@@ -30,18 +30,16 @@ class SnapshotReview(NamedTuple):
     warnings: tuple[str, ...] = ()
 
 
-def review_snapshot(
-    plan: Plan, history: History, settings: BuildSettings, store: Path, restore_test_of: str = ""
-) -> SnapshotReview:
+def review_snapshot(plan: Plan, history: History, inputs: Inputs) -> SnapshotReview:
     """Describe the snapshot of a restore, from the file that ``--snapshot`` names or else from an earlier build.
-
-    For a restore test, ``history`` and ``store`` are those of the real cluster, ``restore_test_of``.
 
     Raises:
         ConflictError: A new change would replace the cluster's data with another cluster's, without ``--accept-loss``.
     """
     if not plan.request.snapshot:
         return SnapshotReview()
+    settings, store, test = inputs.settings, inputs.real_store, inputs.test
+    history = history if test is None else test.history
     summary, name = _find_earlier_summary(plan, history), "the snapshot"
     argument, warnings = settings.snapshot, []
     if argument is not None and not argument.startswith(DIGEST_PREFIX):
@@ -52,7 +50,7 @@ def review_snapshot(
             warnings.append(f"the snapshot has the right checksum, but cannot be described: {error.message}")
     notes = []
     if summary is not None:
-        earlier = history if restore_test_of else plan.prior_history
+        earlier = plan.prior_history if test is None else history
         origin = _find_origin(summary, earlier, store)
         # Unknown names and addresses only raise a doubt. A refusal needs the proof that the IDs give.
         is_doubtful = origin == "foreign" or (origin == "unknown" and _has_foreign_members(summary, earlier))
@@ -66,7 +64,7 @@ def review_snapshot(
                 "restored it without bundlegen, add --accept-loss",
             )
         notes.append(f"{name}: {snapshot_section.summarize_snapshot(summary)}")
-        warnings += _warn_about_doubts(summary, name, plan, restore_test_of)
+        warnings += _warn_about_doubts(summary, name, plan, "" if test is None else test.cluster.name)
     # A repeated build writes the same record, whether or not either build had the file.
     if plan.existing_entry is not None and plan.outcome.name == "reproduce":
         summary = plan.existing_entry.snapshot_summary

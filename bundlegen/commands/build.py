@@ -13,6 +13,7 @@ from bundlegen.change.rejection import warn_about_missing_signature
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build_request import NothingDueOutput, build_request, build_settings, report_nothing_due
 from bundlegen.commands.build_summary import print_build_summary, print_warnings
+from bundlegen.commands.restore_test import prepare_test_arguments, print_test_summary
 from bundlegen.errors import EXIT_OK
 from bundlegen.plan.host_selection import NothingDueError
 from bundlegen.plan.outcome import OutcomeName
@@ -51,6 +52,7 @@ JsonOutput: TypeAlias = BuildOutput | NothingDueOutput
 
 def run(arguments: Arguments, console: Console) -> int:
     """Build a change, then print what it contains and the steps for applying it."""
+    arguments = prepare_test_arguments(arguments)
     operation = "" if arguments.command == "build" else arguments.command
     request, settings = build_request(arguments, operation), build_settings(arguments)
 
@@ -102,7 +104,9 @@ def _report_result(result: BuildResult, arguments: Arguments, console: Console) 
     warnings = [*result.warnings, *_warn_about_repeated_command(result, arguments)]
     if arguments.json:
         print_warnings(result, warnings, console)
-        console.print_json(build_json_output(result, [*warnings, *filter(None, [result.rejection])]))
+        console.print_json(_build_json_output(result, [*warnings, *filter(None, [result.rejection])]))
+    elif result.plan.restore_test_of:
+        print_test_summary(result, console)
     else:
         print_build_summary(result, warnings, arguments, console)
 
@@ -120,7 +124,7 @@ def _warn_about_repeated_command(result: BuildResult, arguments: Arguments) -> I
         yield f"--replace had no effect: this command does not repeat {previous.name}, so {plan.name} is a new change"
 
 
-def build_json_output(result: BuildResult, warnings: list[str]) -> BuildOutput:
+def _build_json_output(result: BuildResult, warnings: list[str]) -> BuildOutput:
     """Return the ``--json`` output of a build."""
     plan = result.plan
     return {

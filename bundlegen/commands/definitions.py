@@ -204,7 +204,7 @@ COMMAND_DEFINITIONS: Final = {
             ),
             summarized_options=(
                 *("--change", "--now", "--snapshot", "--new", "--previous", "--require-signer", "--allowed-signers"),
-                *("--accept-loss", "--encrypt-ca-key"),
+                *("--accept-loss", "--test-on", "--encrypt-ca-key"),
                 *BUILD_OPTIONS,
             ),
         ),

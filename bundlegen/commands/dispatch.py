@@ -76,8 +76,6 @@ def run_command(arguments: Arguments, console: Console) -> int:
         _require_linux(arguments.command)
     if len(arguments.specs) > 1:
         module_name = "bundlegen.commands.multi_spec"
-    elif arguments.test_on:
-        module_name = "bundlegen.commands.restore_test"
     default_key = _find_default_signing_key(arguments)
     invocation = capture_invocation(arguments, default_key)
     # Only the plan of a build shows which signers count. When enroll is given a PATH, it only imports files.

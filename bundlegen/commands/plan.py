@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Literal, TypeAlias, final
+from typing import Final, Literal, TypeAlias, final
 
 from typing_extensions import TypedDict
 
@@ -16,6 +16,7 @@ from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.build_request import NothingDueOutput, build_request, build_settings, report_nothing_due
 from bundlegen.commands.definitions import COMMAND_DEFINITIONS, list_options
 from bundlegen.commands.plan_report import format_plan, preview_procedure
+from bundlegen.commands.restore_test import prepare_test_arguments
 from bundlegen.durations import format_duration
 from bundlegen.errors import EXIT_CHANGES, EXIT_OK, UsageError
 from bundlegen.plan.host_selection import NothingDueError
@@ -26,6 +27,11 @@ from bundlegen.record.schema import RecordHostAddress
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command
+
+_OPTIONS_OF_SOME_COMMANDS: Final = (
+    *("--change", "--now", "--new", "--previous", "--encrypt-ca-key"),
+    *("--snapshot", "--accept-loss", "--test-on"),
+)
 
 
 class PlanFileOutput(TypedDict):
@@ -92,6 +98,7 @@ def run(arguments: Arguments, console: Console) -> int:
         command = Command("plan", SPEC, "renew", "--within", format_duration(arguments.within))
         raise UsageError("--within applies only to renew", hint=f"run: {command}")
     _require_applicable_options(arguments)
+    arguments = prepare_test_arguments(arguments)
     request = build_request(arguments, arguments.operation)
     try:
         with use_passphrases(arguments.ca_passphrase_file, is_optional=True, encrypts_new_key=arguments.encrypt_ca_key):
@@ -119,7 +126,7 @@ def run(arguments: Arguments, console: Console) -> int:
 def _require_applicable_options(arguments: Arguments) -> None:
     """Raise UsageError if the previewed command does not accept one of the given options."""
     previewed = COMMAND_DEFINITIONS.get(arguments.operation or "build")
-    for option in ("--change", "--now", "--snapshot", "--accept-loss", "--new", "--previous", "--encrypt-ca-key"):
+    for option in _OPTIONS_OF_SOME_COMMANDS:
         is_given = getattr(arguments, option.removeprefix("--").replace("-", "_"))
         if previewed and is_given and option not in list_options(previewed):
             raise UsageError(f"{previewed.command} does not accept {option}", hint=f"remove {option}")

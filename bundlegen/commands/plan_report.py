@@ -13,7 +13,8 @@ from bundlegen.bundle.entry import BundleEntry
 from bundlegen.change.preview import ChangePreview
 from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.plan.model import Plan
-from bundlegen.plan.procedure import plan_procedure
+from bundlegen.plan.procedure import outline_plan, plan_procedure
+from bundlegen.procedure.restore_test import list_restore_test_steps
 from bundlegen.record.formatting import format_ca_round
 from bundlegen.record.procedure import Procedure
 from bundlegen.system.prose import Remark
@@ -44,7 +45,11 @@ def format_plan(preview: ChangePreview, *, detailed: bool) -> list[str]:
 
 def preview_procedure(preview: ChangePreview) -> Procedure:
     """Return the steps of the planned change."""
-    return plan_procedure(preview.plan, {bundle.host: bundle.items for bundle in preview.bundles})
+    plan, items = preview.plan, {bundle.host: bundle.items for bundle in preview.bundles}
+    if not plan.restore_test_of:
+        return plan_procedure(plan, items)
+    keys = plan.host_plans[plan.hosts[0]].position.tested_keys
+    return list_restore_test_steps(outline_plan(plan, items), None if keys is None else keys.number)
 
 
 def _format_summary(preview: ChangePreview, *, detailed: bool) -> list[str]:
@@ -57,8 +62,9 @@ def _format_summary(preview: ChangePreview, *, detailed: bool) -> list[str]:
     if not detailed:
         differences = truncate_list(differences, _MAX_SUMMARY_DIFFERENCES)
     issuance = preview.issuance_messages
+    title = f"Next change of {cluster.name}: {plan.name}{format_ca_round(plan.ca_round)}{after}"
     return [
-        f"Next change of {cluster.name}: {plan.name}{format_ca_round(plan.ca_round)}{after}",
+        f"Restore test for {plan.restore_test_of}, which it does not change" if plan.restore_test_of else title,
         *(Remark(f"  {difference}") for difference in differences),
         "",
         *_format_host_table(preview, 0 if detailed else _SUMMARY_WIDTH).splitlines(),

@@ -1,4 +1,4 @@
-"""The ``restore`` command with ``--test-on``, which builds a restore test for a spare machine."""
+"""The option ``--test-on``, which turns a restore into a test on a spare machine, and the steps of that test."""
 
 from __future__ import annotations
 
@@ -8,12 +8,10 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
-from bundlegen.change.restore_test import build_restore_test
 from bundlegen.commands.arguments import Arguments
-from bundlegen.commands.build import build_json_output
-from bundlegen.commands.build_request import build_request, build_settings
+from bundlegen.commands.attachments import describe_attachments
 from bundlegen.commands.drive import make_copy_step
-from bundlegen.errors import EXIT_OK, UsageError
+from bundlegen.errors import UsageError
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record.visit import format_approval_check, format_step_visit, name_drive_directory
 from bundlegen.steps import OperatorStep, format_step
@@ -29,8 +27,14 @@ _UNSUPPORTED_OPTIONS: Final = (
 """The options that concern a history, a cluster's data or golden images. A test has none of those."""
 
 
-def run(arguments: Arguments, console: Console) -> int:
-    """Build the test, and print its steps."""
+def prepare_test_arguments(arguments: Arguments) -> Arguments:
+    """Return the command line without the passphrase of the real cluster's CA, if it asks for a test.
+
+    Raises:
+        UsageError: The snapshot is not a file, or the test cannot honor an option.
+    """
+    if not arguments.test_on:
+        return arguments
     for option in _UNSUPPORTED_OPTIONS:
         if getattr(arguments, option.removeprefix("--").replace("-", "_")):
             raise UsageError(f"{option} cannot be combined with --test-on", hint=f"remove {option}")
@@ -38,18 +42,16 @@ def run(arguments: Arguments, console: Console) -> int:
         raise UsageError(
             "--test-on needs the file of a snapshot", hint="fetch one from your backup storage, and add --snapshot FILE"
         )
-    request = build_request(arguments._replace(sign_key=None), "restore")
-    settings = build_settings(arguments)
-    result = build_restore_test(arguments.spec, arguments.test_on, request, settings, console.show_progress)
-    if arguments.json:
-        console.print_json(build_json_output(result, list(result.warnings)))
-    else:
-        console.print_summary(list(_describe_test(result)))
-        for note in result.notes:
-            console.info(note)
+    return arguments._replace(ca_passphrase_file=None)
+
+
+def print_test_summary(result: BuildResult, console: Console) -> None:
+    """Print the steps of a test that was built, and the notes and warnings."""
+    console.print_summary(list(_describe_test(result)))
+    for note in result.notes:
+        console.info(note)
     for warning in result.warnings:
         console.warn(warning)
-    return EXIT_OK
 
 
 def _describe_test(result: BuildResult) -> Iterator[str]:
@@ -59,6 +61,7 @@ def _describe_test(result: BuildResult) -> Iterator[str]:
     contents = "a sealed copy of the snapshot." if record.sealed else "a copy of the snapshot. Treat it as a secret."
     yield f"The restore test is in {result.directory}{os.sep}, with {contents}"
     yield f"It has a CA of its own, and changes neither {record.restore_test_of} nor its history."
+    yield from describe_attachments(result)
     yield ""
     for number, step in enumerate(record.procedure.required_steps, start=1):
         lines: Sequence[str] = ()

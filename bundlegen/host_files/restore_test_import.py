@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import datetime, timedelta
@@ -14,8 +15,9 @@ from bundlegen.record.files import load_change_record
 from bundlegen.record.receipts import ReceiptFile, classify_run
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.store.discovery import is_store
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ID_LENGTH
 from bundlegen.store.restore_proofs import save_restore_proof
+from bundlegen.store.restore_tests import locate_test_record
 from bundlegen.store.snapshots import RestoreProof
 from bundlegen.store.store import Store
 
@@ -32,23 +34,43 @@ class ImportedTest(NamedTuple):
 def import_restore_test(
     receipts: Sequence[ReceiptFile], cluster_output: Path, pki: Path, now: datetime
 ) -> ImportedTest | None:
-    """Judge the cluster's restore test by its receipts, and record it in the store if it has passed.
+    """Judge each restore test that the receipts are from, and record in the store those that have passed.
 
     Returns:
-        None unless the output directory still has the test that one of the receipts is from.
+        The test that ran last, with the notes about all of them. None if no receipt is from a known test.
     """
-    cluster = cluster_output.name
-    name = layout.name_restore_test(cluster)
+    # The uninstall that ends a test takes nothing from its result.
+    installs = [file for file in receipts if file.receipt.verb == "install"]
+    latest_first = sorted(installs, key=lambda file: file.receipt.ended_at, reverse=True)
+    tests = []
+    for digest in dict.fromkeys(file.receipt.payload_digest for file in latest_first):
+        if record := _find_record(digest, cluster_output, pki):
+            runs = [file for file in installs if file.receipt.payload_digest == digest]
+            tests.append(_import_test(record, runs, pki, now))
+    if not tests:
+        return None
+    last, *earlier = tests
+    notes = [f"earlier test of the snapshot {_name_snapshot(test)}: {test.state.notes[0]}" for test in earlier]
+    return last._replace(state=replace(last.state, notes=(*reversed(notes), *last.state.notes)))
+
+
+def _name_snapshot(test: ImportedTest) -> str:
+    return test.evidence.records[0].snapshot[:ID_LENGTH]
+
+
+def _find_record(payload_digest: str, cluster_output: Path, pki: Path) -> ChangeRecord | None:
+    """Return the record of the test with this bundle, which another workstation may have put into the output."""
+    name = layout.name_restore_test(cluster_output.name)
     directory = cluster_output.with_name(name) / layout.change_name(FIRST_CHANGE_NUMBER, "restore")
-    if not receipts or not (directory / layout.RECORD_JSON).exists():
-        return None
-    record = load_change_record(directory)
-    # The uninstall that ends the test takes nothing from its result, and a drive may have receipts of earlier tests.
-    digest = record.hosts[0].payload_digest
-    runs = [file for file in receipts if file.receipt.payload_digest == digest and file.receipt.verb == "install"]
-    if not runs or record.restore_test_of != cluster:
-        return None
-    evidence = Evidence(name, [record], runs, covers_cluster=False)
+    paths = (locate_test_record(pki / name, payload_digest), directory / layout.RECORD_JSON)
+    for record in map(load_change_record, filter(os.path.exists, paths)):
+        if (record.restore_test_of, record.hosts[0].payload_digest) == (cluster_output.name, payload_digest):
+            return record
+    return None
+
+
+def _import_test(record: ChangeRecord, runs: Sequence[ReceiptFile], pki: Path, now: datetime) -> ImportedTest:
+    evidence = Evidence(record.cluster, [record], runs, covers_cluster=False)
     state = reconcile_with_records(evidence, now)
     passed = [file for file in state.result.accepted if classify_run(file.receipt)[0] == "installed"]
     note = "the restore test has not passed, so it was not recorded"

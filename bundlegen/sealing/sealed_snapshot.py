@@ -35,7 +35,7 @@ def find_snapshot_source(plan: Plan, history: History, inputs: Inputs) -> Snapsh
     """Return the file that ``--snapshot`` names, or else an intact sealed copy that an earlier build has written."""
     argument = inputs.settings.snapshot
     if argument is not None and not argument.startswith(DIGEST_PREFIX):
-        return SnapshotSource(Path(argument), inputs.store)
+        return SnapshotSource(Path(argument), inputs.real_store)
     for build in reversed(history.builds):
         if build.request.snapshot != plan.request.snapshot or build.sealed_snapshot is None:
             continue
@@ -75,6 +75,13 @@ def write_sealed_snapshot(
         size, checksum = staging.write(layout.SEALED_SNAPSHOT_FILE, blocks)
     del staging.checksums[layout.SEALED_SNAPSHOT_FILE]
     return SealedSnapshot(file=layout.SEALED_SNAPSHOT_FILE, size=size, sha256=checksum)
+
+
+def write_plain_snapshot(staging: StagingDirectory, plan: Plan, source: SnapshotSource) -> None:
+    """Put the plain snapshot where a restore test finds it. Raise UsageError if it has changed since it was checked."""
+    with source.path.open("rb") as stream:
+        blocks = require_checksum(read_plain_snapshot(stream).blocks, plan.request.snapshot, source.path)
+        staging.write(layout.TESTED_SNAPSHOT_FILE, blocks, layout.MODE_SECRET)
 
 
 def require_checksum(blocks: Iterable[bytes], checksum: str, path: Path) -> Iterator[bytes]:

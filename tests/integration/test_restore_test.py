@@ -6,6 +6,7 @@ import hashlib
 import json
 import os
 import shutil
+import zipfile
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -27,6 +28,8 @@ from tests.support.spec_changes import edit_spec, import_fake_receipts
 
 SPARE = "10.0.0.50"
 TEST = ("restore", "cluster.yaml", "--snapshot", "night.db", "--test-on")
+PLAN = ("plan", "cluster.yaml", "restore", *TEST[2:])
+ARCHIVE = "out/prod-restore-test-1-restore.zip"
 DIRECTORY = "out/prod-restore-test/1-restore"
 SNAPSHOT = make_snapshot_with_writes([])
 DRIVE = "drive/prod-restore-test-1-restore"
@@ -137,8 +140,9 @@ def test_address_that_is_invalid_or_belongs_to_the_cluster_is_refused(cluster: P
     hosts = yaml.safe_load((cluster / "cluster.yaml").read_text())["hosts"][:2]
     control_plane = {"endpoint": "10.0.0.21:6443", "hosts": [{"name": "cp0", "address": "10.0.0.20"}]}
     edit_spec(cluster, hosts=hosts, controlPlane=control_plane)
-    result = run(cluster, *TEST, address)
-    assert (result.returncode, "--test-on" in result.stderr) == (2, True)
+    for command in (PLAN, TEST):
+        result = run(cluster, *command, address)
+        assert (result.returncode, result.stderr.count("--test-on:")) == (2, 1)
     assert not (cluster / DIRECTORY).parent.exists()
 
 
@@ -190,6 +194,54 @@ def test_change_of_a_real_cluster_with_the_name_of_the_test_is_kept(cluster: Pat
     assert read_tree(cluster / DIRECTORY) == before
 
 
+@pytest.mark.parametrize("is_sealed", [True, False])
+def test_ticket_gets_a_zip_file_without_secrets(cluster: Path, is_sealed: bool) -> None:
+    document = yaml.safe_load((cluster / "cluster.yaml").read_text())
+    (cluster / "cluster.yaml").write_text(yaml.safe_dump(document | {"pki": document["pki"] | {"seal": is_sealed}}))
+    assert f"Attach {ARCHIVE}" in run(cluster, *TEST, SPARE, "--ticket", "CHG7").stdout
+    with zipfile.ZipFile(cluster / ARCHIVE) as archive:
+        assert archive.read("SHA256SUMS") == (cluster / DIRECTORY / "SHA256SUMS").read_bytes()
+        assert {name for name in archive.namelist() if name.startswith(("snapshot", "spare"))} == (
+            {"spare.run"} if is_sealed else set()
+        )
+    if is_sealed:
+        result = run(cluster, "verify", ARCHIVE, "--json")
+        assert (result.returncode, json.loads(result.stdout)["results"][0]["attachable"]) == (0, True), result.stdout
+
+
+def test_later_test_replaces_only_an_unmodified_zip_file(cluster: Path) -> None:
+    parts = run(cluster, *TEST, SPARE, "--ticket", "CHG7", "--split", "1M", "--extension", "txt", "--json")
+    assert all((cluster / name).exists() for name in json.loads(parts.stdout)["attachments"] or ["none"])
+    shutil.rmtree(cluster / DIRECTORY)
+    assert run(cluster, *TEST, SPARE, "--ticket", "CHG8").returncode == 0
+    assert list(cluster.glob("out/*.zip*")) == [cluster / ARCHIVE]
+    assert "replaces the one for the ticket CHG8" in run(cluster, *TEST, SPARE, "--ticket", "CHG9").stderr
+    (cluster / ARCHIVE).write_text("the user's file")
+    before = read_tree(cluster)
+    for command in (TEST, PLAN):
+        assert run(cluster, *command, SPARE, "--ticket", "CHG10").returncode == 4
+    assert read_tree(cluster) == before
+
+
+@pytest.mark.parametrize("options", [(), ("--ticket", "CHG7", "--extension", "txt")], ids=str)
+def test_plan_previews_the_test_and_writes_nothing(cluster: Path, options: tuple[str, ...]) -> None:
+    before = sorted(cluster.rglob("*"))
+    text = run(cluster, *PLAN, SPARE, *options, "--exit-code")
+    assert (text.returncode, text.stdout.startswith("Restore test for prod")) == (8, True), text.stderr
+    plan = json.loads(run(cluster, *PLAN, SPARE, *options, "--json").stdout)
+    assert sorted(cluster.rglob("*")) == before
+    build = json.loads(run(cluster, *TEST, SPARE, *options, "--json").stdout)
+    assert (plan["folder"], plan["warnings"]) == (build["folder"], build["warnings"])
+    assert plan["procedure"] == build["change"]["procedure"]
+    assert not any("NEW cluster" in warning for warning in build["warnings"])
+
+
+@pytest.mark.parametrize("operation", [(), ("renew",)], ids=str)
+def test_plan_refuses_a_spare_machine_for_other_operations(cluster: Path, operation: tuple[str, ...]) -> None:
+    result = run(cluster, "plan", "cluster.yaml", *operation, "--test-on", SPARE)
+    assert (result.returncode, "does not accept --test-on" in result.stderr) == (2, True)
+
+
 def run_on_spare(cluster: Path, **fields: Any) -> None:
     """Copy the test to the drive, and add the receipts of its install and of the uninstall that follows."""
     copy = shutil.copytree(cluster / DIRECTORY, cluster / DRIVE, dirs_exist_ok=True)
@@ -227,7 +279,7 @@ def test_imported_receipt_shows_in_status_when_a_restore_was_last_proven(cluster
 
 @pytest.mark.parametrize(
     ("case", "status"),
-    [("failed", 6), ("future", 0), ("foreign", 0), ("unreadable", 0), ("replaced", 2)],
+    [("failed", 6), ("future", 0), ("foreign", 0), ("unreadable", 0), ("unknown", 2)],
 )
 def test_restore_is_not_proven_by_any_other_receipt(cluster: Path, case: str, status: int) -> None:
     snapshots = {
@@ -238,10 +290,39 @@ def test_restore_is_not_proven_by_any_other_receipt(cluster: Path, case: str, st
     assert ("--count-only" in run(cluster, *TEST, SPARE).stdout) == (case == "unreadable")
     fields = {"failed": {"exitCode": 13, "outcome": "rolled-back"}, "future": {"endedAt": "2099-01-01T00:00:00Z"}}
     run_on_spare(cluster, **fields.get(case, {}))
-    if case == "replaced":
+    if case == "unknown":
+        shutil.rmtree(cluster / DIRECTORY)
+        shutil.rmtree(cluster / "pki/prod-restore-test")
         assert run(cluster, *TEST, SPARE).returncode == 0
     result = run(cluster, "reconcile", "cluster.yaml", DRIVE)
     assert (result.returncode, read_proof(cluster)) == (status, None), result.stdout + result.stderr
+
+
+@pytest.mark.parametrize("fate", ["replaced", "deleted", "replaced without a kept record"])
+def test_receipt_counts_after_its_test_has_left_the_output(cluster: Path, fate: str) -> None:
+    assert run(cluster, *TEST, SPARE).returncode == 0
+    run_on_spare(cluster)
+    if fate == "replaced without a kept record":
+        shutil.rmtree(cluster / "pki/prod-restore-test/tests")  # As after a build by 0.12.
+    if fate == "deleted":
+        shutil.rmtree(cluster / DIRECTORY)
+    else:
+        (cluster / "night.db").write_bytes(make_snapshot_with_writes([(b"key", b"value")]))
+        assert run(cluster, *TEST, "10.0.0.51").returncode == 0
+    result = run(cluster, "reconcile", "cluster.yaml", DRIVE)
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert read_proof(cluster)["snapshot"] == hashlib.sha256(SNAPSHOT).hexdigest()
+
+
+@pytest.mark.parametrize("failing", [0, 1])
+def test_drive_with_two_tests_proves_the_one_that_passed_and_reports_the_last(cluster: Path, failing: int) -> None:
+    for count in (0, 1):
+        (cluster / "night.db").write_bytes(make_snapshot_with_writes([(b"key", b"value")] * count))
+        assert run(cluster, *TEST, SPARE).returncode == 0
+        run_on_spare(cluster, **({"exitCode": 13, "outcome": "rolled-back"} if count == failing else {}))
+    result = run(cluster, "reconcile", "cluster.yaml", DRIVE)
+    assert (result.returncode, read_proof(cluster)["keyCount"]) == ((0, 1), (6, 0))[failing], result.stderr
+    assert "has not passed" in result.stderr
 
 
 def test_drive_with_a_change_and_a_test_is_imported_at_once(cluster: Path) -> None:

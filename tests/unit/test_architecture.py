@@ -209,8 +209,8 @@ def test_every_command_has_a_module_with_a_run_function() -> None:
         for node in tree.body
         if name.startswith("commands.") and isinstance(node, ast.FunctionDef) and node.name == "run"
     }
-    # These are not commands: multi_spec runs one for several specifications, and restore_test is an option of one.
-    del run_functions["multi_spec"], run_functions["restore_test"]
+    # This is not a command, but runs one for several specifications.
+    del run_functions["multi_spec"]
     assert run_functions.keys() == {
         definition.module or command.replace("-", "_") for command, definition in COMMAND_DEFINITIONS.items()
     }
