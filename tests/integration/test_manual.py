@@ -39,6 +39,7 @@ from tests.support.cli import run_bundlegen
 from tests.support.download_server import serve_downloads
 from tests.support.enrolled_cluster import MEMBERS, EnrolledCluster
 from tests.support.etcd_database import read_real_snapshot
+from tests.support.image_archives import make_docker_archive_files, write_image_archive
 from tests.support.manual import (
     INSTALL_PAGE,
     PAGES,
@@ -212,6 +213,31 @@ def test_quoted_output_matches_a_new_specification(workstation: Path, tmp_path: 
     assert (directory / "cluster.yaml").read_text().rpartition("\n\n")[2] in quoted
 
 
+def test_commands_that_create_a_signing_key_allow_it_to_sign(running_cluster: Path, tmp_path: Path) -> None:
+    directory = shutil.copytree(running_cluster, tmp_path / "here", ignore=shutil.ignore_patterns("*sign*-key*"))
+    [commands] = (text for kind, text in read_code_blocks(PROTECTIONS_PAGE, "Signatures") if kind == "sh script")
+    run_commands(directory, f'ssh-keygen() {{ command ssh-keygen -N "" "$@"; }}\n{commands}')
+    run_bundlegen(directory, "renew", "--sign-key", "signing-key")
+    run_bundlegen(directory, "verify", "--allowed-signers", "allowed_signers", "--signer", "etcd-operators")
+
+
+def test_first_boot_commands_deliver_the_bundle_and_import_the_receipts(workstation: Path, tmp_path: Path) -> None:
+    """A directory stands in for the clone. tests/e2e/test_next_image.py has real ones."""
+    directory = shutil.copytree(workstation, tmp_path / "here")
+    write_image_archive(directory / "etcd.tar", make_docker_archive_files())
+    write_spec(directory, make_spec_data(name="prod-etcd", images=["etcd.tar"]))
+    inbox = directory / "clone/var/lib/bundlegen-firstboot"
+    inbox.mkdir(parents=True)
+    stubs = 'set -o pipefail; systemctl() { :; }; ssh() { shift 2; "${@/\\/var\\/lib/clone/var/lib}"; }'
+    build, *steps = (text for _, text in read_code_blocks("golden-images.md", "The first boot"))
+    run_commands(directory, build)
+    write_receipts(directory / "out/prod-etcd/create", directory / "clone/var/lib/bundlegen/prod-etcd/receipts")
+    output = run_commands(directory, "\n".join([stubs, *steps]))
+    assert {"infra0.run", "SHA256SUMS"} < {path.name for path in inbox.iterdir()}
+    assert (directory / "pki/prod-etcd/unlock/infra0").read_text().strip() in (inbox / "unlock-code").read_text()
+    assert "imported 3 new receipts" in output
+
+
 def diagnose_lost_host(directory: Path, command: str) -> str:
     """Provide the reports of infra0 and infra2, which serve without infra1, and run ``command`` as the page says."""
     addresses = {host["name"]: host["address"] for host in make_spec_data()["hosts"]}
@@ -252,6 +278,10 @@ def list_pipeline_commands(job: Any) -> Iterator[str]:
 def run_pipeline(directory: Path, commands: list[str]) -> None:
     """Run the commands of a pipeline, which has to fetch out/ from the artifact storage."""
     assert commands
+    # The page builds only one cluster, but the pipeline is meant for several.
+    init, copy_history = (text for _, text in read_code_blocks("pipeline.md", "Check changes in CI"))
+    run_commands(directory, init.partition("\n")[2].replace("berlin", "paris") + copy_history)
+    assert len(list(directory.glob("history/*/changes.jsonl"))) == 2
     shutil.copytree(directory / "out", directory / "artifacts/out", dirs_exist_ok=True)
     shutil.rmtree(directory / "out")
     for command in commands:

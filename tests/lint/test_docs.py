@@ -53,12 +53,9 @@ def test_readme_shows_the_specification_of_the_demo() -> None:
 
 
 def test_every_documented_command_is_run_by_a_test() -> None:
-    """tests/support/manual.py maps each kind of command to the test that runs it."""
+    """tests/support/manual.py maps each kind of command to its test. test_manual_coverage.py checks the blocks."""
     kinds = {name: {block.kind for block in manual.read_code_blocks(name)} for name in manual.PAGES}
     assert set().union(*kinds.values()) <= manual.BLOCK_KINDS
-    assert {name for name, page_kinds in kinds.items() if "sh host" in page_kinds} == (
-        manual.SANDBOX_PAGES | manual.E2E_PAGES | manual.CONTROL_PLANE_PAGES | {manual.PROTECTIONS_PAGE}
-    )
     known = set().union(*manual.COMMANDS_BY_CONTEXT.values())
     documented = {command for name in manual.PAGES for command in manual.read_inline_commands(name)}
     assert len(documented) > 30

@@ -246,7 +246,6 @@ def install_with_program(host, text, seconds=60):
     return payload
 
 
-@pytest.mark.long("it checks an example; other tests cover the scheduled snapshot")
 def test_example_of_the_manual_copies_an_encrypted_snapshot_and_health_warns_while_it_fails(host):
     require_command("age")
     copy = read_example("encrypt-snapshot.sh")

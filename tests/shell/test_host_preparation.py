@@ -10,7 +10,6 @@ import yaml
 from bundlegen.kubernetes import NEWEST_MINOR, RELEASES_BY_MINOR
 from bundlegen.spec.starter import ETCD_TAG, KUBERNETES_VERSION
 from tests.support.manual import read_code_blocks, read_example
-from tests.support.parametrization import LONG
 from tests.support.shell.payload import Payload
 from tests.support.shell.preflight_cases import enable_swap
 
@@ -71,7 +70,7 @@ def test_new_host_passes_preflight_after_the_documented_commands(host):
     assert host.read_stub("marked") == "hold containerd kubelet kubeadm\n"
 
 
-@pytest.mark.parametrize("family", ["debian", pytest.param("rhel", marks=LONG)])
+@pytest.mark.parametrize("family", ["debian", "rhel"])
 def test_cri_o_host_passes_preflight_after_the_documented_steps(host, cri_o, family):
     install_stubs(
         host, dict.fromkeys(("dnf", "firewall-cmd", "systemctl"), "") | {"podman": 'echo "$2" >> /var/stub/images'}
@@ -97,7 +96,6 @@ def test_signing_key_always_comes_from_the_newest_repository():
     assert re.findall(r"^readonly KEY_URL=.*/v1\.(\d+)$", SCRIPT, re.MULTILINE) == [str(NEWEST_MINOR)]
 
 
-@pytest.mark.long("only stubs of dnf and firewalld are available")
 def test_distribution_commands_replace_the_key_and_add_the_rpm_repository(host):
     install_stubs(host, dict.fromkeys(("dnf", "firewall-cmd", "systemctl"), 'echo "${0##*/} $*" >> /var/stub/calls'))
     host.set_stub("containerd-default", DEFAULT_CONTAINERD_CONFIG)
@@ -111,7 +109,6 @@ def test_distribution_commands_replace_the_key_and_add_the_rpm_repository(host):
     assert "--disableexcludes=kubernetes kubelet kubeadm\n" in host.read_stub("calls")
 
 
-@pytest.mark.long("it checks commands of the manual against stubs")
 def test_air_gap_commands_download_and_install_packages(host):
     """Like apt, the stub does not create the download directory, and fails if a package file is missing."""
     apt_get = """for word; do

@@ -3,8 +3,8 @@
 The info string of a fenced block specifies its kind: ``sh`` runs on the workstation, ``sh host`` on a host,
 and ``sh checkout`` in a clone of bundlegen. ``sh printed`` is a step that the preceding workstation command prints;
 tests/integration/test_manual.py compares the two. ``yaml`` is a fragment of cluster.yaml that replaces the fields of
-the same names. ``sh script`` is an example for the reader to adapt, which the tests of its feature run, as they do with
-the files in examples/.
+the same names. ``sh script`` is an example for the reader to adapt. tests/support/manual_coverage.py names the test for
+each of those, and for each file in examples/.
 """
 
 from __future__ import annotations
@@ -25,12 +25,8 @@ BLOCK_KINDS = {
 }
 _FENCE = re.compile(r"^( *)```(\S*) ?(.*?)\n(.*?)^\1```$\n?", re.MULTILINE | re.DOTALL)
 
-# The tests that run each page's host blocks. tests/shell/test_printed.py runs those of SANDBOX_PAGES.
-NEW_MEMBER_PAGES = ("backups.md",)  # In order, on the only member of a cluster.
-SANDBOX_PAGES = {*NEW_MEMBER_PAGES, "golden-images.md", "production.md"}
-# tests/e2e/test_air_gap_guide.py
+# tests/e2e/test_air_gap_guide.py also runs the host blocks of these pages, on three real members.
 E2E_PAGES = {"recovery.md", "routine-care.md", "troubleshooting.md"}
-CONTROL_PLANE_PAGES = {"control-plane.md"}  # tests/e2e/test_control_plane.py
 PROTECTIONS_PAGE = "protect-bundles.md"  # tests/shell/test_host_keys_page.py
 PROTECTED_SECTION = "Create a cluster with all three"
 INSTALL_PAGE = "install.md"  # tests/packaging/test_install_page.py, and the air gap test for the single file.
@@ -66,11 +62,22 @@ class Block(NamedTuple):
 
 
 def read_code_blocks(name: str, section: str = "") -> Iterator[Block]:
-    """Yield the fenced blocks of a page in order, or only those between the heading ``section`` and the next one."""
+    """Return the fenced blocks of a page in order, or only those between the heading ``section`` and the next one."""
     page = PAGES[name].read_text(encoding="utf-8")
     if section:
         page = re.split(rf"\n##+ {re.escape(section)}\n", page)[1].partition("\n##")[0]
-    for indent, language, qualifier, text in _FENCE.findall(page):
+    return _parse_blocks(page)
+
+
+def list_sections(name: str) -> Iterator[tuple[str, list[Block]]]:
+    """Yield each heading of a page with its fenced blocks. The text before the first one has an empty heading."""
+    _, *parts = re.split(r"^##+ (.*)\n", "## \n" + PAGES[name].read_text(encoding="utf-8"), flags=re.MULTILINE)
+    for heading, text in zip(parts[::2], parts[1::2], strict=True):
+        yield heading, list(_parse_blocks(text))
+
+
+def _parse_blocks(markdown: str) -> Iterator[Block]:
+    for indent, language, qualifier, text in _FENCE.findall(markdown):
         yield Block(f"{language} {qualifier}".strip(), re.sub(f"^{indent}", "", text, flags=re.MULTILINE))
 
 
