@@ -87,7 +87,7 @@ def _import_restore_test(found: FoundReceipts, arguments: Arguments, console: Co
     if test is None:
         raise UsageError(
             f"no receipt shows that a spare machine has run the restore test in {arguments.change_dir.parent}",
-            hint="run its bundle, and import the receipt before you delete the test or build another one",
+            hint="run its bundle, and import the receipt where the test was built",
         )
     return test
 

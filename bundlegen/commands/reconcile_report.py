@@ -74,6 +74,12 @@ class Report:
         self._cluster, self._state, self._load_expiries, self._now = cluster, state, cache(load_expiries), now
         self._advisor = Advisor(cluster, state.results, state.history, state.records)
         self._files = {file.receipt.receipt_digest: file for file in provided}
+        # The store keeps no refusals, because they have changed nothing.
+        self._refusals = {
+            (file.receipt.change, file.receipt.host): file.receipt
+            for file in state.receipts.accepted
+            if (file.receipt.verb, file.receipt.outcome) == ("install", "refused")
+        }
         stored = state.history.runs if state.history else ()
         self._known_digests = {None, *(file.file_digest for file in provided), *(run.file_digest for run in stored)}
         self._open = [result for result in state.judged if not result.is_complete]
@@ -163,15 +169,17 @@ class Report:
                 state=host.state,
                 receipt=file.name if file else None,
                 ended_at=host.run.ended_at if host.run else None,
-                words=self._describe_host(host, file),
+                words=self._describe_host(result, host, file),
                 payload_digest=host.run.payload_digest if host.run else None,
                 days_to_first_expiry=(expiries[name] - self._now).days,
                 superseded_by=host.superseded_by or None,
                 next_step=remove_marks(str(step)) if step else None,
             )
 
-    def _describe_host(self, host: HostResult, file: ReceiptFile | None) -> str:
+    def _describe_host(self, result: ChangeResult, host: HostResult, file: ReceiptFile | None) -> str:
         """Return the words for a host's result, with the details that only the provided receipts have."""
+        if host.state == "missing" and (refusal := self._refusals.get((result.change.name, host.host))):
+            return f"refused the bundle: {refusal.error}"
         if host.run is None or host.superseded_by:
             return host.words
         words = self._describe_failure(host.run) if host.state == "failed" else host.words

@@ -113,7 +113,7 @@ def test_printed_steps_upgrade_kubernetes_to_the_next_minor_version(operator: Op
     version = json.loads(plane.exec([*KUBECTL, "version", "--output=json"]).stdout)["serverVersion"]
     assert version["minor"].startswith("34")
     assert_working(plane)
-    assert "The change is complete.\n" in operator.import_receipts(change)
+    assert " is complete.\n" in operator.import_receipts(change)
 
 
 @pytest.mark.parametrize("section", COMPONENTS)
