@@ -13,7 +13,11 @@ PAGE_GROUPS: Final = {
         "recovery": "end an outage, read a diagnosis, or look up an error",
         "troubleshooting": "find out why etcd is slow or unstable",
     },
-    "Set up the workstation": {"install": "install bundlegen", "changelog": "upgrade from an earlier version"},
+    "Set up the workstation": {
+        "install": "install bundlegen",
+        "changelog": "upgrade from the previous version",
+        "older-releases": "the further steps for an upgrade from an older one",
+    },
     "Create a cluster": {
         "production": "go from new hosts to a running cluster",
         "air-gap": "put the binaries and images into the bundles",

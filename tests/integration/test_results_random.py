@@ -147,4 +147,4 @@ def test_every_output_agrees_with_the_model(tmp_path, seed):
         for _ in range(site.random.randint(2, 8)):
             site.visit_host()
         site.deliver_and_compare()
-    assert {"installed", "missing"} <= site.seen
+    assert {"installed", "missing", "command"} <= site.seen
