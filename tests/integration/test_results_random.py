@@ -138,7 +138,7 @@ def compare_json(result, states, concerned, open_changes):
     assert all(bool(host["nextStep"]) != (host["state"] in DONE) for hosts in reported.values() for host in hosts)
 
 
-@pytest.mark.parametrize("seed", [pytest.param(seed, marks=() if seed < 3 else LONG) for seed in range(40)])
+@pytest.mark.parametrize("seed", [pytest.param(seed, marks=() if seed in (0, 1, 2, 9) else LONG) for seed in range(40)])
 def test_every_output_agrees_with_the_model(tmp_path, seed):
     site = Site(tmp_path, seed)
     for _ in range(5):
