@@ -23,7 +23,7 @@ JsonOutput: TypeAlias = inspection.InspectOutput | inspection.ChangeInspectOutpu
 
 
 def run(arguments: Arguments, console: Console) -> int:
-    """Print the contents of a bundle, a change or a snapshot. Return 6 if a bundle fails verification."""
+    """Print the contents of a bundle, a change or a snapshot. Return 6 if it fails verification."""
     if arguments.task and not arguments.effects:
         raise UsageError("--task requires --effects", hint="add --effects")
     if arguments.effects and arguments.json:
@@ -87,4 +87,4 @@ def _describe_snapshot(arguments: Arguments, console: Console) -> int:
         console.print_report(report.format_description(path, summary))
     for warning in report.list_file_warnings(path, summary):
         console.warn(warning)
-    return EXIT_OK
+    return EXIT_OK if report.has_checksum(summary) else VerificationError.exit_code

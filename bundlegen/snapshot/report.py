@@ -59,9 +59,14 @@ class SnapshotDiffOutput(TypedDict):
     warnings: list[str]
 
 
+def has_checksum(summary: SnapshotSummary) -> bool:
+    """Return whether the file ends with a checksum. A copy that was cut off after a page does not."""
+    return bool(summary.size % SECTOR_SIZE)
+
+
 def list_file_warnings(path: Path, summary: SnapshotSummary) -> list[str]:
     """Return a warning if a restore would refuse the file because it has no checksum."""
-    if summary.size % SECTOR_SIZE:
+    if has_checksum(summary):
         return []
     return [f"{path} is etcd's database file or an incomplete snapshot; it has no checksum, so a restore refuses it"]
 
@@ -75,7 +80,7 @@ def format_description(path: Path, summary: SnapshotSummary) -> str:
     """Return the text output of ``bundlegen inspect``."""
     lines = [sanitize_line(f"{path}: an etcd snapshot")]
     lines += (f"{f'{label}:':<20}{value}" for label, value in list_facts(summary))
-    lines.append(f"{'Checksum:':<20}{'verified' if summary.size % SECTOR_SIZE else 'none'}")
+    lines.append(f"{'Checksum:':<20}{'verified' if has_checksum(summary) else 'none'}")
     if summary.objects:
         rows = [(str(count), kind) for kind, count in summary.objects.items()]
         lines += ["", format_table(("OBJECTS", "KIND"), rows)]

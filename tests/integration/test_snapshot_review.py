@@ -142,7 +142,7 @@ def test_files_that_are_not_snapshots_get_a_clear_message(site):
     for command, status, message in (
         ("inspect a.db.gz", 6, "gunzip a.db.gz"),
         ("inspect cut", 6, "cut is not an intact snapshot"),
-        ("inspect db", 0, "a restore refuses it"),
+        ("inspect db", 6, "a restore refuses it"),
         ("diff a.db cut", 6, "cut is not an intact snapshot"),
         ("diff a.db edited", 6, "the checksum at the end of the file is incorrect"),
         ("diff a.db missing", 6, "cannot read missing"),
