@@ -26,6 +26,7 @@ from tests.support.builds import make_spec_data, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.bundle_tampering import set_conf_values
 from tests.support.bundle_verification import repack_bundle, rewrite_checksums
+from tests.support.etcd_database import make_snapshot
 from tests.support.frozen import FROZEN_RELEASES, thaw_site
 from tests.support.prerequisites import require_command
 
@@ -65,10 +66,18 @@ def prepare_approver(kind: str, site: Path) -> tuple[Path, Path]:
         for command in ("build", "renew"):
             assert run(site, command, "--pki", "elsewhere").returncode == 0
         return site, site / CHANGE
+    if kind == "restore":
+        return site, build_restore(site)
     return site, site / CHANGE
 
 
-@pytest.mark.parametrize("kind", ["next to the store", "without the store", "previous release"])
+def build_restore(site: Path) -> Path:
+    (site / "backup.db").write_bytes(make_snapshot("3.5.0"))
+    assert run(site, "restore", "cluster.yaml", "--snapshot", "backup.db", "--sign-key", "key").returncode == 0
+    return site / "out/prod/3-restore"
+
+
+@pytest.mark.parametrize("kind", ["next to the store", "without the store", "previous release", "restore"])
 @pytest.mark.parametrize(
     "count", [24, pytest.param(150, marks=pytest.mark.long("the same test with fewer alterations"))]
 )
@@ -88,8 +97,11 @@ def test_no_command_passes_an_altered_change(site: Path, kind: str, count: int) 
             )
         else:
             description, files = alterations.alter_files(rng, original, load_keys(site / "elsewhere/prod").values())
-            archive.write_bytes(pack(files))
+            archive.write_bytes(pack(files, method=rng.choice(alterations.METHODS)))
             is_approved, path = files == original, write_files(site / "copy", files) if number % 3 == 1 else archive
+            # A change is complete without its sealed snapshot, which a ticket never has.
+            if original.keys() - files.keys() == {"snapshot.sealed"} and files.items() <= original.items():
+                continue
         if is_approved and "key" not in description:
             continue
         for command in CHECKS:
@@ -131,6 +143,26 @@ def test_archive_with_a_key_between_its_last_file_and_its_index_is_refused(tmp_p
         archive.start_dir += archive.fp.write(PLANTED_KEYS[0])
     with pytest.raises(VerificationError, match="belongs to none of its files"), open_attachments(path):
         pass
+
+
+@pytest.mark.parametrize("padding", [0, 2 << 20])
+def test_archive_with_a_key_after_the_end_of_a_compressed_file_is_refused(tmp_path: Path, padding: int) -> None:
+    files, path = {"SHA256SUMS": b"first", "a.run": b"second"}, tmp_path / "a.zip"
+    for name in files:
+        path.write_bytes(alterations.pack_with_trailer(files, name, bytes(padding) + PLANTED_KEYS[0]))
+        assert zipfile.ZipFile(path).read(name) == files[name]
+        with pytest.raises(VerificationError, match="belongs to none of its files"), open_attachments(path):
+            pass
+
+
+def test_only_the_snapshot_that_a_restore_names_may_lie_beside_it(site: Path) -> None:
+    change = build_restore(site)
+    shutil.copy(site / "backup.db", change / "snapshot.db")
+    assert run(site, "verify", str(change)).returncode == 0
+    (change / "snapshot.db").write_bytes(make_snapshot("3.4.0"))
+    for command in CHECKS:
+        result = run(site, command, str(change))
+        assert (result.returncode, "snapshot.db" in result.stdout) == (6, True)
 
 
 def test_key_in_the_gzip_header_of_a_bundle_is_not_called_absent(site: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,6 +7,7 @@ import subprocess
 import pytest
 
 from bundlegen import layout
+from bundlegen.pki.signatures import list_signers
 from tests.support.builds import read_tree
 from tests.support.team import Host, Workstation
 
@@ -75,12 +76,24 @@ def test_new_ca_brings_a_new_key_and_the_earlier_one_still_signs(mine, host, tmp
     assert (len(first), second, third[:1], len(set(third))) == (1, first, first, 2)
     for key in (earlier, "pki/prod/store.pub"):
         assert "Signed by the store" in mine.run(f"verify out/prod/3-rotate-ca --store-key {key}")
-    built = read_tree(mine.output / "2-renew")
+    built, published = read_tree(mine.output / "2-renew"), (mine.store / "store.pub").read_bytes()
     shutil.rmtree(mine.output / "2-renew")
     mine.run("build --change 2-renew")
     assert read_tree(mine.output / "2-renew") == built
     # The rebuild must not publish the earlier key again.
-    assert "has no signature with the key" in mine.run("verify out/prod/create --store-key pki/prod/store.pub", 6)
+    assert (mine.store / "store.pub").read_bytes() == published
+
+
+def test_host_that_has_missed_rotations_can_verify_every_later_change(mine):
+    changes = ["create"]
+    for number, command in enumerate(("rotate-ca --now", "renew", "rotate-ca --now", "renew"), start=2):
+        mine.run(command)
+        directory = mine.output / f"{number}-{command.split()[0]}"
+        files = [(directory / name).read_bytes() for name in (layout.CHECKSUMS_FILE, layout.STORE_SIGNATURE_FILE)]
+        changes.append(directory.name)
+        installed_keys = {mine.read_record(name)["signingKeys"][-1] for name in changes}
+        assert set(list_signers(*files)) == installed_keys
+    assert len(installed_keys) == 3
 
 
 def test_public_file_vouches_for_a_report_and_only_for_its_own_store(mine, tmp_path):

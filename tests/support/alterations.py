@@ -13,6 +13,7 @@ import subprocess
 import zipfile
 import zlib
 from collections.abc import Callable, Collection, Iterator
+from functools import partial
 from pathlib import Path
 
 from cryptography.hazmat.primitives import serialization
@@ -31,6 +32,7 @@ PLANTED_KEYS = [
     for form in (serialization.PrivateFormat.PKCS8, serialization.PrivateFormat.TraditionalOpenSSL)
 ]
 APPLE_DOUBLE = b"\0\5\x16\7\0\2\0\0Mac OS X        \0\0"
+METHODS = (zipfile.ZIP_STORED, zipfile.ZIP_DEFLATED)
 UNPACKERS = (("unzip", "-qo"), ("7zz", "x", "-y"), ("bsdtar", "-xf"))
 _NEW_NAMES = (
     *("run.sh", "db9.run", "INFRA0.RUN", "infra0.run.001", "notes/readme.txt", "receipts/x.json", "receipts/run.sh"),
@@ -55,13 +57,31 @@ def write_files(directory: Path, files: Files) -> Path:
     return directory
 
 
-def pack(files: Files, edit: Callable[[zipfile.ZipInfo], object] = id, comment: bytes = b"") -> bytes:
+def pack(
+    files: Files, edit: Callable[[zipfile.ZipInfo], object] = id, comment: bytes = b"", method: int = zipfile.ZIP_STORED
+) -> bytes:
     """Return a ZIP file. ``edit`` can alter the header of each file."""
     with zipfile.ZipFile(output := io.BytesIO(), "w") as archive:
         archive.comment = comment
         for name, content in files.items():
-            edit(entry := zipfile.ZipInfo(name))
+            entry = zipfile.ZipInfo(name)
+            entry.compress_type = method
+            edit(entry)
             archive.writestr(entry, content)
+    return output.getvalue()
+
+
+def pack_with_trailer(files: Files, name: str, trailer: bytes) -> bytes:
+    """Return a compressed ZIP file in which the data of ``name`` goes on after the end of its deflate stream."""
+    with zipfile.ZipFile(output := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
+        for other, content in files.items():
+            archive.writestr(other, content)
+            if other == name:
+                entry = archive.getinfo(name)
+                entry.compress_size += output.write(trailer)
+                archive.start_dir = output.tell()
+                output.seek(entry.header_offset)
+                output.write(entry.FileHeader())
     return output.getvalue()
 
 
@@ -133,28 +153,30 @@ def list_header_offsets(archive: bytes) -> list[int]:
 
 def alter_archive(rng: random.Random, files: Files) -> tuple[str, bytes]:
     """Return a ZIP file whose structure was altered, with a description."""
-    archive, key, name = pack(files), rng.choice(PLANTED_KEYS), rng.choice(sorted(files))
+    pack_files = partial(pack, method=rng.choice(METHODS))
+    archive, key, name = pack_files(files), rng.choice(PLANTED_KEYS), rng.choice(sorted(files))
     offset, other = rng.choice(list_header_offsets(archive)), rng.choice(sorted(files.keys() - {name}))
 
     def set_header(field: str, value: object) -> bytes:
-        return pack(files, lambda entry: entry.filename == name and setattr(entry, field, value))
+        return pack_files(files, lambda entry: entry.filename == name and setattr(entry, field, value))
 
     alterations: dict[str, Callable[[], bytes]] = {
         "flip": lambda: _flip(rng, archive, offset),
         "insert key": lambda: archive[:offset] + key + archive[offset:],
         "prepend key": lambda: key + archive,
         "append key": lambda: archive + key,
-        "key in the comment": lambda: pack(files, comment=key),
+        "key after compressed data": lambda: pack_with_trailer(files, name, key),
+        "key in the comment": lambda: pack_files(files, comment=key),
         "key in a file's comment": lambda: set_header("comment", key),
         "key in an extra field": lambda: set_header(
             "extra", struct.pack("<HH", rng.choice((1, 10, 0x5455, 99)), len(key)) + key
         ),
-        "key in a directory": lambda: pack(files | {rng.choice(("ca.key/", "ca.key\\")): key}),
-        "key beside the directory": lambda: pack({f"a/{name}": files[name] for name in files} | {"ca.key": key}),
+        "key in a directory": lambda: pack_files(files | {rng.choice(("ca.key/", "ca.key\\")): key}),
+        "key beside the directory": lambda: pack_files({f"a/{name}": files[name] for name in files} | {"ca.key": key}),
         "second name": lambda: set_header("extra", make_second_name(name, other)),
         "second name in the header": lambda: archive.replace(name.encode(), name.upper().encode(), 1),
-        "second archive": lambda: b"".join(rng.sample((archive, pack({name: b"other"})), 2)),
-        "second file": lambda: pack(files | {rng.choice(("./", "x/../", "/", ".\\")) + name: b"other"}),
+        "second archive": lambda: b"".join(rng.sample((archive, pack_files({name: b"other"})), 2)),
+        "second file": lambda: pack_files(files | {rng.choice(("./", "x/../", "/", ".\\")) + name: b"other"}),
         "special file": lambda: set_header("external_attr", rng.choice((0o120777 << 16, 0o40755 << 16, 0x10, 0x8))),
     }
     kind = rng.choice((*alterations, "flip", "flip"))
