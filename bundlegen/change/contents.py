@@ -114,9 +114,9 @@ def write_change_files(
         fields = Baseline(previous).derive_fields(record, plan.cluster, written.contents)
         record = record.model_copy(update={**fields, "previous": previous})
     elif plan.settings.previous is not None and not plan.restore_test_of:
-        from bundlegen.diff.compare import compare_with_previous_change  # Only --previous needs it.
+        from bundlegen.change.compared_change import compare_with_change  # Only --previous needs it.
 
-        comparison = compare_with_previous_change(plan.settings.previous, staging.path)
+        comparison = compare_with_change(plan.settings.previous, staging.path)
         record = record.model_copy(update={"compared_with": comparison})
     record = add_procedure(record)
 

@@ -16,6 +16,7 @@ from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.record.previous import ChangeIdentity, PreviousChange, PreviousHost
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.lineage import list_payload_digests
 from bundlegen.store.store import IssuedCertificates, Store
 
 _MAY_SKIP_KUBELET_CONFIG: Final = ("renew", "rotate-ca", "add", "replace", "remove")
@@ -69,11 +70,12 @@ def describe_previous_change(plan: Plan, store: Store, store_token: str) -> Prev
             )
             hosts.append(host)
     checksums = (sha256(pair.certificate_pem) for (name, _), pair in leaves.items() if name in previous.hosts)
+    first_build = next(build for build in history.builds if build.id == previous.id)
     identity = ChangeIdentity(
         parent=previous.parent,
         name=previous.name,
         # The ID covers the specification in the form that the first build wrote.
-        spec=next(build.spec for build in history.builds if build.id == previous.id),
+        spec=first_build.spec,
         hosts=tuple(previous.hosts),
         by=previous.request.by,
         token=previous.token or store_token,
@@ -86,6 +88,7 @@ def describe_previous_change(plan: Plan, store: Store, store_token: str) -> Prev
         sealed=previous.request.seal,
         cas=cas,
         hosts=tuple(hosts),
+        payload_digests=tuple(sorted(list_payload_digests(first_build))) if first_build.has_computed_id else (),
     )
 
 

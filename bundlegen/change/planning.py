@@ -151,6 +151,10 @@ def _check_plan(plan: BuildPlan) -> None:
         repetition.require_same_options(plan)
         change_codes.require_original_codes(plan, plan.history, plan.store)
         repetition.require_replaceable_directory(plan)
+    if plan.settings.previous is not None and plan.previous_cluster is None:
+        from bundlegen.change.compared_change import load_compared_change  # Only --previous needs it.
+
+        load_compared_change(plan.settings.previous)
 
 
 def _check_output_options(request: Request, change: Plan, loaded: LoadedSpec) -> None:

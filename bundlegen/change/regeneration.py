@@ -91,7 +91,9 @@ def is_compared_with(directory: Path, previous: Path | None) -> bool:
     comparison = load_change_record(directory).compared_with
     if comparison is None or previous is None:
         return comparison is None and previous is None
-    return comparison.sha256 in (None, file_sha256(previous / layout.CHECKSUMS_FILE))
+    from bundlegen.change.compared_change import read_checksums_digest  # Only --previous needs it.
+
+    return comparison.sha256 in (None, read_checksums_digest(previous))
 
 
 def is_regeneration(change: HistoryEntry, request: Request) -> bool:

@@ -22,6 +22,7 @@ from bundlegen.spec.load import load_spec
 from bundlegen.store.entries import HistoryEntry, Request, WithdrawalEntry
 from bundlegen.store.history import History
 from bundlegen.store.history_file import load_history
+from bundlegen.store.signing_keys import publish_public_key
 from bundlegen.store.store import Store, load_recorded_specs
 from bundlegen.system import clock
 from bundlegen.system.console import UrgentWarning
@@ -67,9 +68,12 @@ def withdraw_change(spec: Path, output: Path, pki: Path, name: str | None) -> Wi
         change, already_withdrawn = _select_change(history, name)
         if not already_withdrawn:
             store.append_history(*plan_withdrawal(history, (change,), cluster.name, clock.now()))
+        latest = store.load_history().latest
+        if latest is not None and latest.signing_key:
+            publish_public_key(store.path, latest.signing_key)
         warnings = remove_change_files(output / cluster.name, change, history)
         directory = output / cluster.name / change.name
-        return WithdrawalResult(change, store.load_history().latest, already_withdrawn, directory, warnings)
+        return WithdrawalResult(change, latest, already_withdrawn, directory, warnings)
 
 
 def plan_withdrawal(

@@ -239,17 +239,18 @@ COMMAND_DEFINITIONS: Final = {
             "show the contents of a bundle or an etcd snapshot",
             "Runs nothing in a bundle, and exits with status 6 if it fails the checks of verify. For a snapshot, shows "
             "its members, etcd version, revision and size, about when it was taken, and the number of Kubernetes "
-            "objects of each kind.",
+            "objects of each kind, and exits with status 6 if its checksum is missing or incorrect.",
             ("--effects", "--task", "--store-key", "--pki", "--json", "--verbose"),
             paired_options=("--allowed-signers", "--signer"),
             operand_help=(("BUNDLE", "a bundle, such as infra0.run, a change directory, its ZIP file, or a snapshot"),),
         ),
         CommandDefinition(
             "extract",
-            "BUNDLE DIR",
+            "BUNDLE DIR [--allowed-signers FILE --signer ID]",
             "unpack a bundle into a new directory without running it",
             "Exits with status 6 if the bundle fails the checks of verify, but unpacks it if it is readable.",
-            ("--quiet", "--verbose"),
+            ("--store-key", "--pki", "--quiet", "--verbose"),
+            paired_options=("--allowed-signers", "--signer"),
             operand_help=(
                 ("BUNDLE", "a bundle, such as infra0.run or FILE.zip/infra0.run"),
                 ("DIR", "the directory to create"),
@@ -263,8 +264,9 @@ COMMAND_DEFINITIONS: Final = {
             "bundlegen generates. For a change or its ZIP file, also prints who signed it, whether any secret is "
             "readable, and the checksum for the approval. Exits with status 6 if a check fails. A change from another "
             "version can be checked only in part, which fails unless a trusted signature or the history in the PKI "
-            "store vouches for it. If that store knows the cluster, it must have the change. Given a specification, "
-            "checks that cluster's latest change in the output directory.",
+            "store vouches for it. If that store knows the cluster, it must have the change. If it has only store.pub, "
+            "that file must vouch for the change. Given a specification, checks that cluster's latest change in the "
+            "output directory. Expired certificates fail only that check, or one with --at.",
             ("--at", "--full", "--store-key", *_DIRECTORY_OPTIONS, *_REPORTING_OPTIONS),
             paired_options=("--allowed-signers", "--signer"),
         ),
@@ -282,13 +284,14 @@ COMMAND_DEFINITIONS: Final = {
         ),
         CommandDefinition(
             "diff",
-            "OLD NEW",
+            "OLD NEW [--allowed-signers FILE --signer ID]",
             "compare two bundles, changes or snapshots",
             "Shows what would change on the hosts, and which functions of the installer differ. OLD and NEW can also "
             "be two copies of install.sh. For snapshots, shows which Kubernetes objects a restore of OLD would remove, "
             "bring back or revert. Exits with status 1 if there are differences. Otherwise, exits with status 6 "
-            "if a file is altered or does not belong to its change, and with status 0 if not.",
-            ("--lines", "--json", "--verbose"),
+            "if a side fails the checks of verify or is a snapshot without a checksum, and with status 0 if not.",
+            ("--lines", "--store-key", "--pki", "--json", "--verbose"),
+            paired_options=("--allowed-signers", "--signer"),
         ),
         CommandDefinition(
             "unlock-codes",

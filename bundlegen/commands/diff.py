@@ -57,8 +57,8 @@ def run(arguments: Arguments, console: Console) -> int:
 
 
 def _check(path: Path, arguments: Arguments) -> CheckResult:
-    """Read one side. Every byte is compared with the other side, so there is no need to regenerate it."""
-    options = CheckOptions(regenerates="never", requires_voucher=False, keeps_contents=True)
+    """Read and check one side."""
+    options = CheckOptions(regenerates="if-unknown", keeps_contents=True)
     with check_path(path, make_origin_check(arguments, path), options) as result:
         require_unpacked(result.attachments.path)
     return result
@@ -89,4 +89,5 @@ def _compare_snapshots(arguments: Arguments, console: Console) -> int:
         console.print_report(report.format_comparison(comparison))
     for warning in report.list_comparison_warnings(comparison):
         console.warn(warning)
-    return EXIT_DIFFERENT if comparison.changed else EXIT_OK
+    is_intact = all(report.has_checksum(side.summary) for side in (comparison.old, comparison.new))
+    return EXIT_DIFFERENT if comparison.changed else EXIT_OK if is_intact else VerificationError.exit_code

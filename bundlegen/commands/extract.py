@@ -14,7 +14,7 @@ from bundlegen.verify.run import check_path
 def run(arguments: Arguments, console: Console) -> int:
     """Unpack a bundle into a new directory without running any of its code. Return 6 if it fails verification."""
     path = arguments.bundle
-    with check_path(path, make_origin_check(arguments, path), CheckOptions(requires_voucher=False)) as result:
+    with check_path(path, make_origin_check(arguments, path), CheckOptions()) as result:
         file = result.require_bundles()[0].bundle.path
         if result.is_change:
             hint = f"specify one of its bundles, such as {path / file.name}"
@@ -23,6 +23,4 @@ def run(arguments: Arguments, console: Console) -> int:
     file_count = len(bundle.manifest) - len(bundle.sealed)
     console.info(f"unpacked {file_count} files into {arguments.directory}; nothing was executed")
     warn_about_failures(result, console)
-    if not (result.failures or result.voucher) and any(check.unproven for check in result.bundles):
-        console.warn(f"{path} is from another version, and nothing vouches for it; check it with bundlegen verify")
     return VerificationError.exit_code if result.failures else EXIT_OK

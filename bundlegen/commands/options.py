@@ -137,7 +137,7 @@ OPTIONS: Final = {
         Option("--embed-payload", "", "put all binaries and images in every bundle"),
         Option("--split", "SIZE", "also write bundles as parts of at most SIZE, e.g. 10M"),
         Option("--extension", "EXT", "file extension for ticket attachments, such as txt"),
-        Option("--previous", "DIR", "change directory to compare the first change with"),
+        Option("--previous", "DIR", "change directory or ZIP file to compare the first change with"),
         Option("--source-date", "", "date new certificates by SOURCE_DATE_EPOCH, even if it is over a day from now"),
         Option("--replace", "", "build again under the same name, and overwrite"),
         Option("--new", "", "build a new change, even if the command repeats one that is less than a day old"),

@@ -18,14 +18,18 @@ from bundlegen.change.regeneration import find_earlier_build
 from bundlegen.commands.arguments import SPEC_SUFFIXES, Arguments
 from bundlegen.commands.origins import make_origin_check
 from bundlegen.errors import EXIT_OK, Problem, SpecError, StoreError, UsageError, VerificationError
+from bundlegen.forks.output_evidence import find_unknown_directories
 from bundlegen.output.directory import list_changes_since
 from bundlegen.reader.attachments import is_zip_archive
 from bundlegen.reader.change_files import VerifyFinding
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.store import history_file
+from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.history import History
+from bundlegen.store.lineage import ChangeGraph
 from bundlegen.system import clock, workers
 from bundlegen.system.console import Console
-from bundlegen.system.invocation import get_invocation, use_invocation
+from bundlegen.system.invocation import SPEC, Command, get_invocation, use_invocation
 from bundlegen.system.text import format_timestamp, sanitize_line, truncate_list
 from bundlegen.verify import origin
 from bundlegen.verify.result import CheckOptions
@@ -63,7 +67,7 @@ class PathVerification(TypedDict):
 
 
 class VerifyOutput(TypedDict):
-    """The results for all paths. ``at`` is the time at which the certificates had to be valid."""
+    """The results for all paths. ``at`` is the time for which the certificates were checked."""
 
     format: Literal[1]
     good: bool
@@ -115,6 +119,8 @@ def _print_result(result: PathVerification, console: Console) -> None:
     voucher = None if lacks_payload else result["vouchedBy"]
     reason = f"; it {origin.describe_voucher(voucher)}" if voucher else "; see the warnings for what was not checked"
     unchecked = "The signer was not checked. To check the store that has built it, add --store-key FILE."
+    if result["vouchedBy"]:
+        unchecked = f"It has no trusted signature, but {result['vouchedBy']} vouches for it."
     lines = [f"Signed by {result['signedBy']}." if result["signedBy"] else unchecked]
     if result["attachable"]:
         lines.append("No secret is readable in these files.")
@@ -130,10 +136,11 @@ def _verify_operand(arguments: Arguments, at: datetime, path: Path) -> PathVerif
     findings: list[VerifyFinding] = []
     result = None
     try:
-        if path.suffix in SPEC_SUFFIXES and not is_zip_archive(path):
-            path = _find_latest_change(path, arguments.output)
-            findings += _compare_with_latest(arguments.pki / path.parent.name, path)
-        options = CheckOptions(at, requires_full_check=arguments.full)
+        is_spec = path.suffix in SPEC_SUFFIXES and not is_zip_archive(path)
+        if is_spec:
+            path, findings = _find_latest_change(path, arguments)
+        # An auditor checks a ticket years later, but the latest change of a cluster must be fit to install.
+        options = CheckOptions(at, requires_full_check=arguments.full, accepts_expiry=not (arguments.at or is_spec))
         with check_path(path, make_origin_check(arguments, path), options) as result:
             findings += result.findings
     except SpecError as error:
@@ -152,7 +159,7 @@ def _verify_operand(arguments: Arguments, at: datetime, path: Path) -> PathVerif
         "partial": any(finding.is_partial for finding in findings),
         "vouchedBy": (result and result.voucher) or None,
         "checksum": sha256(files.content).hexdigest() if files else None,
-        "signedBy": _name_signers(arguments) if is_good else None,
+        "signedBy": (result.signer or None) if result and is_good else None,
         "attachable": not obstacles if files and (is_good or obstacles) else None,
         "obstacles": obstacles,
         "findings": [
@@ -161,44 +168,51 @@ def _verify_operand(arguments: Arguments, at: datetime, path: Path) -> PathVerif
     }
 
 
-def _name_signers(arguments: Arguments) -> str | None:
-    """Return whose signatures the command line requires."""
-    store = f"the store with {arguments.store_key}" if arguments.store_key else None
-    return arguments.signer if arguments.allowed_signers else store
+def _find_latest_change(spec: Path, arguments: Arguments) -> tuple[Path, list[VerifyFinding]]:
+    """Return the directory of the latest change of the cluster that ``spec`` describes, and any doubts about it.
 
-
-def _find_latest_change(spec: Path, output: Path) -> Path:
-    """Return the latest change directory in ``output`` for the cluster that ``spec`` describes.
+    The history decides. Without one, the directory with the highest number does.
 
     Raises:
-        SpecError: The specification is invalid, or the cluster has no change directory.
+        SpecError: The specification is invalid, or the change has no directory.
     """
     with use_invocation(replace(get_invocation(), spec=spec)):
-        cluster_dir = output / load_existing_spec(spec).cluster.name
-    if names := list_changes_since(cluster_dir, 1):
-        return cluster_dir / names[-1]
-    hint = "use --output to specify the output directory that contains the change"
-    raise SpecError([Problem(str(spec), "", f"no change found in {cluster_dir}", hint)])
+        cluster = load_existing_spec(spec).cluster.name
+        cluster_dir, path = arguments.output / cluster, arguments.pki / cluster / history_file.HISTORY_FILE
+        history, findings = History(), []
+        # The check of the origin reports a history that cannot be read.
+        with suppress(StoreError):
+            history = history_file.load_history(path.parent)
+            if not history.entries:
+                message = f"was not compared with the store's history: {path} is missing or empty"
+                findings.append(VerifyFinding(layout.CHECKSUMS_FILE, message, "warning"))
+        names, latest = list_changes_since(cluster_dir, 1), history.latest
+        hint = "use --output to specify the output directory that contains the change"
+        if latest is None and not names:
+            raise SpecError([Problem(str(spec), "", f"no change found in {cluster_dir}", hint)])
+        if latest is None:
+            if history.entries:
+                message = f"is not the latest change: {path} lists no current change"
+                findings.append(VerifyFinding(str(cluster_dir / names[-1]), message))
+            return cluster_dir / names[-1], findings
+        if not (cluster_dir / latest.name).is_dir():
+            message = f"according to {path}, the latest change is {latest.name}, but it is not in {cluster_dir}"
+            hint += f", or write it again with: {Command('build', SPEC, '--change', latest.name)}"
+            raise SpecError([Problem(str(spec), "", message, hint)])
+    return cluster_dir / latest.name, [*_compare_with_history(cluster_dir, history, latest, path)]
 
 
-def _compare_with_latest(store: Path, change_dir: Path) -> Iterator[VerifyFinding]:
-    """Yield a finding unless ``change_dir`` is named like the latest change in the history of ``store``."""
-    path = store / history_file.HISTORY_FILE
-    # The check of the origin reports a history that cannot be read.
-    with suppress(StoreError):
-        history = history_file.load_history(store)
-        latest = history.latest
-        if not history.entries:
-            message = f"was not compared with the store's history: {path} is missing or empty"
-            yield VerifyFinding(layout.CHECKSUMS_FILE, message, "warning")
-        elif latest is None:
-            yield VerifyFinding(str(change_dir), f"is not the latest change: {path} lists no current change")
-        elif latest.name != change_dir.name:
-            message = f"is not the latest change: according to {path}, the latest is {latest.name}"
-            yield VerifyFinding(str(change_dir), message)
-        elif build := find_earlier_build(change_dir, latest):
-            message = f"was built by bundlegen {build.bundlegen}; bundlegen {latest.bundlegen} has since regenerated it"
-            yield VerifyFinding(str(change_dir), message, "warning")
+def _compare_with_history(
+    cluster_dir: Path, history: History, latest: HistoryEntry, path: Path
+) -> Iterator[VerifyFinding]:
+    """Yield a finding if a later change shows that the history at ``path`` is outdated, or if the directory is."""
+    for directory, observed in find_unknown_directories(ChangeGraph(history), cluster_dir).items():
+        if observed.number >= latest.number and directory.name != latest.name:
+            message = f"is not in {path}, whose latest change is {latest.name}; get the current store"
+            yield VerifyFinding(str(directory), message)
+    if build := find_earlier_build(cluster_dir / latest.name, latest):
+        message = f"was built by bundlegen {build.bundlegen}; bundlegen {latest.bundlegen} has since regenerated it"
+        yield VerifyFinding(str(cluster_dir / latest.name), message, "warning")
 
 
 def _parse_time(text: str) -> datetime:

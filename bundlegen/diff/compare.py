@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import starmap
-from pathlib import Path
 from typing import Literal, NamedTuple, NotRequired
 
 from typing_extensions import TypedDict
@@ -16,12 +15,10 @@ from bundlegen.diff.installer import InstallerPair, pair_installers
 from bundlegen.diff.installer_report import InstallerDiffOutput, format_installer_diff, installer_diff_to_json
 from bundlegen.diff.remainder import diff_bundles_completely, diff_bundles_exactly
 from bundlegen.errors import VerificationError
-from bundlegen.reader.bundle_file import Bundle, read_bundle
+from bundlegen.reader.bundle_file import Bundle
 from bundlegen.reader.change_files import ChangeFiles
-from bundlegen.record import files
 from bundlegen.record.comparison import ComparedHost, HostDifference, RecordComparison
 from bundlegen.record.difference_subject import describe_difference
-from bundlegen.system.files import file_sha256
 from bundlegen.system.text import sanitize_line
 
 
@@ -120,22 +117,6 @@ def list_differing_files(old: ChangeFiles | None, new: ChangeFiles | None) -> tu
         for side in (old, new)
     ]
     return tuple(sorted({name for name, _ in found[0].items() ^ found[1].items()}))
-
-
-def compare_with_previous_change(previous: Path, current: Path) -> RecordComparison:
-    """Compare two change directories and return the comparison section for the change record of ``current``.
-
-    Raises:
-        UsageError: The change record in ``previous`` cannot be read, or ``previous`` is not a directory.
-        VerificationError: That change record or one of the bundles is invalid.
-    """
-    previous_name = files.load_change_record(previous).change
-    old, new = ([*map(read_bundle, sorted(path.glob(f"[!.]*{layout.BUNDLE_SUFFIX}")))] for path in (previous, current))
-    if not old:
-        raise VerificationError(f"{previous} contains no bundles", hint="specify a change directory")
-    result = compare_bundles(old, new, is_complete=False)
-    checksum = file_sha256(previous / layout.CHECKSUMS_FILE) or None
-    return to_record_comparison(result, change=previous_name, sha256=checksum)
 
 
 def to_record_comparison(

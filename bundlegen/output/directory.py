@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import ctypes
 import os
+import re
 import shutil
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from hashlib import sha256
+from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -21,11 +23,14 @@ from bundlegen.output.ownership import Inventory, make_obstacle_error
 from bundlegen.pki import entropy
 from bundlegen.store import key_pairs
 from bundlegen.system import git
-from bundlegen.system.files import UNFINISHED_PREFIX, file_sha256, translate_write_errors
+from bundlegen.system.files import UNFINISHED_PREFIX, file_sha256, open_regular_file, translate_write_errors
 
 _AT_FDCWD: Final = -100
 _RENAME_EXCHANGE: Final = 2
 _CHECK_DIGITS: Final = 8
+_HEAD_BYTES: Final = 1 << 14
+_CHANGE_NAME_IN_HEAD: Final = re.compile(rb'(?:"change": ?"|\nlabel="etcd [^ ]+, )([0-9a-z-]+)[":]')
+"""The name of the change in a record, or in the label of a bundle, as every release has written it."""
 
 
 class StagingDirectory:
@@ -258,15 +263,36 @@ def _remove_files(directory: Path, names: Iterable[str]) -> None:
 
 
 def list_changes_since(cluster_output: Path, first_number: int) -> list[str]:
-    """Return the names of the changes in ``cluster_output`` that are numbered ``first_number`` or higher, in order."""
+    """Return the names of the changes in ``cluster_output`` that are numbered ``first_number`` or higher, in order.
+
+    A name proves nothing: ``2026-archive``, a renamed copy and the files that a withdrawal has kept are not changes.
+    """
     if not cluster_output.is_dir():
         return []
     changes = []
     for path in cluster_output.iterdir():
         number = layout.parse_change_number(path.name)
-        if number is not None and number >= first_number:
+        if number is not None and number >= first_number and _has_own_change(path):
             changes.append((number, path.name))
     return [name for _, name in sorted(changes)]
+
+
+def _has_own_change(directory: Path) -> bool:
+    """Return whether the record or a bundle in ``directory`` is that of the change that it is named after.
+
+    Only the start of a file is read, because a record can have hundreds of megabytes.
+    """
+    for path in chain([directory / layout.RECORD_JSON], directory.glob(f"*{layout.BUNDLE_SUFFIX}")):
+        try:
+            with open_regular_file(path) as stream:
+                match = _CHANGE_NAME_IN_HEAD.search(stream.read(_HEAD_BYTES))
+        except PermissionError:
+            return True  # It may be a colleague's change, whose files are private.
+        except OSError:
+            continue
+        if match:
+            return match[1].decode() == directory.name
+    return False
 
 
 def _make_temporary_sibling(path: Path) -> Path:

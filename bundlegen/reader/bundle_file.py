@@ -44,14 +44,21 @@ class UnsupportedFormatError(VerificationError):
 
 
 class EnrollScriptError(VerificationError):
-    """The file is ``script``, not a bundle. ``has_private_key`` tells whether a PEM private key was added to it."""
+    """The file is a script that is the same for all hosts, not a bundle.
 
-    def __init__(self, path: Path, script: str, *, has_private_key: bool) -> None:
+    Attributes:
+        script: The name under which bundlegen writes it.
+        cluster: The cluster that it names.
+        has_private_key: Whether a PEM private key was added to it.
+    """
+
+    def __init__(self, path: Path, script: str, cluster: str, *, has_private_key: bool) -> None:
         super().__init__(
             f"{path} is not a bundle, but the script {script}, which is the same for all hosts",
             hint="to unpack it, run: " + mark_command(f"sh {script} --noexec --target DIR"),
         )
         self.script = script
+        self.cluster = cluster
         self.has_private_key = has_private_key
 
 
@@ -230,9 +237,10 @@ def _parse_bundle(
     if empty := min(contents.directories - parents - _list_binary_directories(), default=""):
         raise _damaged_error(path, f"its payload contains the empty directory {empty[:200]}")
     for label, script in ((layout.ENROLL_LABEL, layout.ENROLL_SCRIPT), (layout.REPORT_LABEL, layout.REPORT_SCRIPT)):
-        if f'\nlabel="{label} '.encode() in stub and layout.MANIFEST not in contents.files:
+        match = re.search(f'\nlabel="{label} ([a-z0-9.-]*)'.encode(), stub)
+        if match and layout.MANIFEST not in contents.files:
             has_private_key = any(b"PRIVATE KEY-----" in data for data in contents.files.values())
-            raise EnrollScriptError(path, script, has_private_key=has_private_key)
+            raise EnrollScriptError(path, script, match[1].decode(), has_private_key=has_private_key)
     manifest_text = contents.files.pop(layout.MANIFEST, b"")
     digest = contents.checksums.pop(layout.MANIFEST, "")
     contents.sizes.pop(layout.MANIFEST, None)

@@ -51,12 +51,13 @@ class VerifyFinding(NamedTuple):
         sentence: The message.
         kind: A ``fault`` fails the check, and a ``warning`` does not. The others mean that something was not checked.
             What is ``unproven`` needs a voucher. An ``unconfirmed`` statement is settled by one, and a ``skipped`` file
-            is absent. Those two fail only a check that must be complete.
+            is absent. Those two fail only a check that must be complete. An ``unprovable`` statement, which no version
+            could check, both needs a voucher and is settled by one.
     """
 
     where: str
     sentence: str
-    kind: Literal["fault", "warning", "unproven", "unconfirmed", "skipped"] = "fault"
+    kind: Literal["fault", "warning", "unproven", "unprovable", "unconfirmed", "skipped"] = "fault"
 
     @property
     def fatal(self) -> bool:

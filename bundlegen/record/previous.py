@@ -46,3 +46,12 @@ class PreviousChange(RecordModel):
     sealed: bool
     cas: tuple[str, ...] = Field(min_length=1, description="its CA certificates in PEM, starting with the trusted one")
     hosts: tuple[PreviousHost, ...] = Field(description="the hosts of this change whose certificates the store has")
+    payload_digests: tuple[Sha256Hex, ...] = Field(
+        default=(), description="if 0.6 or earlier built it, the payload digests that its ID covers instead"
+    )
+
+    def compute_id(self) -> str:
+        """Return the ID, which covers only the payload digests if there are any."""
+        if self.payload_digests:
+            return compute_change_id(self.identity.parent, self.identity.name, self.payload_digests)
+        return self.identity.compute_id()

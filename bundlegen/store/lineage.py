@@ -15,7 +15,14 @@ from itertools import pairwise
 from typing import NamedTuple
 
 from bundlegen import layout
-from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ID_LENGTH, HistoryEntry, ReceiptEntry, WithdrawalEntry
+from bundlegen.store.entries import (
+    FIRST_CHANGE_NUMBER,
+    ID_LENGTH,
+    EarlierBuild,
+    HistoryEntry,
+    ReceiptEntry,
+    WithdrawalEntry,
+)
 from bundlegen.store.history import History
 from bundlegen.system.text import format_timestamp
 
@@ -204,7 +211,17 @@ def compute_change_id(parent: str, name: str, content: object) -> str:
     return hashlib.sha256(json.dumps([parent, name, content], sort_keys=True).encode()).hexdigest()[:ID_LENGTH]
 
 
+def list_regenerations(build: HistoryEntry) -> list[HistoryEntry | EarlierBuild]:
+    """Return the builds that ``build`` regenerates, oldest first, followed by itself."""
+    return [*build.earlier_builds, build]
+
+
 def list_payload_digests(build: HistoryEntry) -> set[str]:
     """Return the payload digests of a build and of the builds that it regenerates."""
-    bundles = [build.hosts, *(earlier.hosts for earlier in build.earlier_builds)]
-    return {bundle.payload_digest for hosts in bundles for bundle in hosts.values()}
+    return {bundle.payload_digest for other in list_regenerations(build) for bundle in other.hosts.values()}
+
+
+def list_current_builds(history: History) -> list[HistoryEntry]:
+    """Return the builds of the active changes. A build that was repeated with the same bundles still counts."""
+    digests = {change.number: list_payload_digests(change) for change in history.changes}
+    return [build for build in history.builds if list_payload_digests(build) <= digests.get(build.number, set())]

@@ -8,25 +8,25 @@ from __future__ import annotations
 
 from hashlib import sha256
 from pathlib import Path
-from textwrap import fill
 from typing import Final, TypeAlias
 
 from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey, EllipticCurvePublicKey
+from cryptography.hazmat.primitives.asymmetric.ec import EllipticCurvePrivateKey
 
 from bundlegen import layout
-from bundlegen.errors import StoreError, UsageError
+from bundlegen.errors import StoreError
 from bundlegen.pki import entropy
 from bundlegen.pki.issuance import key_pem
 from bundlegen.pki.signatures import encode_public_key
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
+from bundlegen.store.history_file import load_history
 from bundlegen.store.private_files import StagedFiles, make_private_dir, read_private_file, replace_private_file
+from bundlegen.store.public_file import derive_public_file
 from bundlegen.store.storage_states import normalize_text
 from bundlegen.store.ways_out import format_missing_files_hint, make_reissue_command
 from bundlegen.system import git
-from bundlegen.system.files import MAX_KEY_FILE_BYTES, read_small_file
 
 SigningKeys: TypeAlias = dict[str, EllipticCurvePrivateKey]
 """Private keys by their encoded public keys."""
@@ -96,24 +96,10 @@ def format_lost_keys_hint(store: Path) -> str:
 
 
 def publish_public_key(store: Path, public_key: str) -> None:
-    """Write the one file of a locked store that Git does not ignore."""
+    """Write ``store.pub`` for the current key of a locked store. It is the one file that Git does not ignore."""
     path, ignore_file = store / layout.STORE_PUBLIC_KEY, store / git.IGNORE_FILE
-    pem = f"-----BEGIN PUBLIC KEY-----\n{fill(public_key, 64)}\n-----END PUBLIC KEY-----\n".encode()
-    if not path.is_file() or normalize_text(path.read_bytes()).strip() != pem.strip():
+    content = derive_public_file(load_history(store), public_key).render()
+    if not path.is_file() or normalize_text(path.read_bytes()).strip() != content.strip():
         if ignore_file.is_file() and ignore_file.read_bytes() == git.IGNORE_EVERYTHING:
             replace_private_file(ignore_file, _IGNORE_ALL_BUT_PUBLIC_KEY)
-        replace_private_file(path, pem)
-
-
-def load_public_key(path: Path) -> str:
-    """Return the key in a copy of a store's public file. Raise UsageError if it has none."""
-    hint = f"name a copy of pki/CLUSTER/{layout.STORE_PUBLIC_KEY} that did not come with the change"
-    try:
-        key = serialization.load_pem_public_key(normalize_text(read_small_file(path, MAX_KEY_FILE_BYTES)))
-    except OSError as error:
-        raise UsageError(f"cannot read {path}: {error.strerror}", hint=hint) from error
-    except (ValueError, UnsupportedAlgorithm):
-        key = None
-    if not isinstance(key, EllipticCurvePublicKey):
-        raise UsageError(f"{path} is not the public key of a store", hint=hint)
-    return encode_public_key(key)
+        replace_private_file(path, content)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime
 from typing import Final, Literal, NamedTuple, TypeAlias
@@ -12,6 +13,7 @@ from bundlegen.bundle import conf
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.pki import catalog, pkcs8
+from bundlegen.pki.certinfo import CertInfo
 from bundlegen.pki.issuance import key_algorithm
 from bundlegen.pki.validation import find_certificate_mismatches, has_same_subject_and_key
 from bundlegen.reader import certs, known_scripts
@@ -303,17 +305,19 @@ def _check_private_key(bundle: Bundle, path: str, certificate: certs.ParsedCerti
         yield f"{path} does not match its certificate"
 
 
-def check_certificate_dates(bundle: Bundle, at: datetime) -> Iterator[str]:
-    """Yield a message for each certificate that is expired or not yet valid at ``at``. Skip unparsable files."""
-    for line in bundle.manifest:
-        if not (line.destination.startswith("/") and line.destination.endswith(".crt")):
-            continue
-        try:
-            info = certs.parse_certificate(bundle.content(line.destination) or b"").info
-        except ValueError:
-            continue
-        as_of = f"(checked for {format_timestamp(at)})"
-        if at > info.not_after:
-            yield f"{line.destination} expired on {format_timestamp(info.not_after)} {as_of}"
+def check_certificate_dates(bundle: Bundle, at: datetime, *, accepts_expiry: bool = False) -> Iterator[str]:
+    """Yield a message for each certificate that is not yet valid at ``at``, or that has expired by then."""
+    as_of = f"(checked for {format_timestamp(at)}; for another time, add --at DATE)"
+    for path, info in list_certificates(bundle):
+        if at > info.not_after and not accepts_expiry:
+            yield f"{path} expired on {format_timestamp(info.not_after)} {as_of}"
         elif at < info.not_before:
-            yield f"{line.destination} is not valid before {format_timestamp(info.not_before)} {as_of}"
+            yield f"{path} is not valid before {format_timestamp(info.not_before)} {as_of}"
+
+
+def list_certificates(bundle: Bundle) -> Iterator[tuple[str, CertInfo]]:
+    """Yield the path and the fields of each certificate that a bundle installs. Skip unparsable files."""
+    for path in (line.destination for line in bundle.manifest):
+        if path.startswith("/") and path.endswith(".crt"):
+            with suppress(ValueError):
+                yield path, certs.parse_certificate(bundle.content(path) or b"").info

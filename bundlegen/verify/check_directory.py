@@ -6,7 +6,6 @@ import os
 from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import replace
-from datetime import datetime
 from typing import Any
 
 from bundlegen import layout
@@ -53,7 +52,7 @@ def check_change_directory(
             yield VerifyFinding(name, files.describe_mismatch(name))
         elif result is not None:
             unproven = unproven or result.unproven
-            yield from collect_bundle_findings(result, options.at)
+            yield from collect_bundle_findings(result, options)
             yield from _check_shared_values(result, first_seen)
             results.append(checked[-1])
     if not any(name.endswith(layout.BUNDLE_SUFFIX) for name in files.checksums):
@@ -131,10 +130,12 @@ def _discard_file_contents(result: BundleCheckResult, specifications: dict[objec
     return result._replace(bundle=replace(result.bundle, files=files), plan=plan)
 
 
-def collect_bundle_findings(result: BundleCheckResult, at: datetime | None) -> Iterator[VerifyFinding]:
-    """Yield the errors and warnings for one checked bundle, including certificates that are not valid at ``at``."""
+def collect_bundle_findings(result: BundleCheckResult, options: CheckOptions) -> Iterator[VerifyFinding]:
+    """Yield the errors and warnings for one checked bundle, including those about the dates of its certificates."""
     bundle, plan = result.bundle, result.plan
-    for message in (*result.faults, *(check_bundle.check_certificate_dates(bundle, at) if at else ())):
+    at = options.at
+    dates = check_bundle.check_certificate_dates(bundle, at, accepts_expiry=options.accepts_expiry) if at else ()
+    for message in (*result.faults, *dates):
         yield VerifyFinding(bundle.path.name, message)
     if plan is not None and plan.specification.rule_violations:
         yield VerifyFinding(bundle.path.name, f"its {layout.SPEC_FILE} {plan.specification.rule_violations}", "warning")

@@ -26,8 +26,7 @@ from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
 def recompute_history_fields(record: ChangeRecord, bundles: Sequence[BundlePlan]) -> tuple[ChangeRecord, list[str]]:
     """Return ``record`` with its statements about the previous change computed again, and what leaves them unproven.
 
-    Such a doubt is no fault. An honest record has one if the store has lost a certificate, or if a change is older than
-    the IDs.
+    Such a doubt is no fault. An honest record has one if the store has lost a certificate.
 
     Args:
         record: A record whose other fields agree with the bundles.
@@ -75,7 +74,7 @@ def _check_parent(
 ) -> Iterator[str]:
     """Compare the previous change with the ID of the parent, and with the change that follows it."""
     previous, parent = baseline.previous, baseline.previous.identity
-    if parent.compute_id() != parent_id:
+    if previous.compute_id() != parent_id:
         yield f"its copy of {parent.name} does not match the ID of its parent"
     for bundle in bundles:
         if bundle.position.after == parent.name and parent_id not in bundle.position.lineage.known_ids:

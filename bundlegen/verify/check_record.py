@@ -88,6 +88,12 @@ def check_change_record(files: ChangeFiles, results: Sequence[BundleCheckResult]
         yield from _check_documents(files, expected_record, None if mismatches else content)
     for doubt in truncate_list(doubts):
         yield VerifyFinding(layout.RECORD_JSON, f"cannot prove what changes, because {doubt}", "unproven")
+    if record.previous and record.previous.payload_digests:
+        message = (
+            f"cannot prove what changes, because the ID of {record.previous.identity.name} is from bundlegen 0.6 or "
+            "earlier, and does not cover its specification"
+        )
+        yield VerifyFinding(layout.RECORD_JSON, message, "unprovable")
     if record.snapshot and not record.restore_test_of:
         message = "describes a snapshot, and only the workstation that read it can confirm that description"
         yield VerifyFinding(layout.RECORD_JSON, message, "unconfirmed")

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
+from bundlegen.payload import verification
 from bundlegen.reader.change_files import ChangeFiles, VerifyFinding, is_split_part
 from bundlegen.reader.system_files import is_drive_index, is_system_file
 from bundlegen.record.receipts import ReceiptFile, parse_receipt
@@ -55,6 +56,28 @@ def check_every_file(result: CheckResult, files: ChangeFiles) -> None:
             is_snapshot = problem == secret_scan.IS_SNAPSHOT and (is_intact or _was_added_on_site(files, name))
             if not (is_built_key or is_snapshot or name in failed):
                 result.findings.append(VerifyFinding(name, problem))
+
+
+def check_neighbors(result: CheckResult, file: Path) -> None:
+    """Add a finding for each stray file and each secret in the directory of a script or a lone base bundle."""
+    attachments = result.attachments
+    own_files = {file, *(file.with_name(name) for name in layout.CHECKSUM_FILES)}
+    for count, path in enumerate(walk_files(attachments.root if attachments.is_archive else file.parent)):
+        if count > _MAX_FILES:
+            result.findings.append(VerifyFinding(str(file.parent), "contains too many files"))
+            return
+        name = os.path.relpath(path, file.parent)
+        is_payload = name == layout.PAYLOAD_FILE and not any(verification.check_payload_file(file.parent, []))
+        # The hosts write their answers next to the script.
+        is_answer = result.is_script and path.name.endswith((layout.ENROLLMENT_SUFFIX, layout.REPORT_SUFFIX))
+        if path.is_symlink():
+            result.findings.append(VerifyFinding(name, "is a symbolic link"))
+        elif path in own_files or is_payload:
+            continue
+        elif not (is_answer or is_system_file(path) or is_drive_index(name)):
+            result.findings.append(VerifyFinding(name.replace("../", ""), f"does not belong with {file.name}"))
+        elif problem := secret_scan.find_secret(path, name):
+            result.findings.append(VerifyFinding(name, problem))
 
 
 def walk_files(directory: Path) -> Iterator[Path]:

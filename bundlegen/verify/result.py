@@ -21,6 +21,7 @@ class CheckOptions(NamedTuple):
             store's history has, whose build has done it.
         requires_voucher: Whether a partial check fails unless a signature or the history vouches for the files.
         requires_full_check: Whether a partial check fails in any case.
+        accepts_expiry: Whether certificates that have expired by ``at`` get only a warning.
         keeps_contents: Whether the bundles in the result must have the content of all their files.
     """
 
@@ -29,6 +30,7 @@ class CheckOptions(NamedTuple):
     requires_voucher: bool = True
     requires_full_check: bool = False
     keeps_contents: bool = False
+    accepts_expiry: bool = False
 
 
 @dataclass
@@ -42,6 +44,7 @@ class CheckResult:
         bundles: The bundles that could be read, including those with faults.
         files: The listed files of a change, unless its SHA256SUMS is unreadable.
         voucher: What vouches for the files, or an empty string. Nothing vouches for files with a fault.
+        signer: The trusted person or store that has signed them, or an empty string.
         obstacles: Why the files of a change must not be attached to a ticket, by file name. A stray secret is a fault
             too, but the readable keys that a build has written are not.
         error: Why a single file is not a bundle that this version can read.
@@ -54,6 +57,7 @@ class CheckResult:
     bundles: list[BundleCheckResult] = field(default_factory=list)
     files: ChangeFiles | None = None
     voucher: str = ""
+    signer: str = ""
     obstacles: dict[str, str] = field(default_factory=dict)
     error: VerificationError | None = None
     is_script: bool = False

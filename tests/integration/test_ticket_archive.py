@@ -192,7 +192,7 @@ def test_verify_alone_tells_an_approver_the_signer_the_secrets_and_the_checksum(
     checksum = sha256((site / "unpacked/SHA256SUMS").read_bytes()).hexdigest()
     for path, options, signature in (
         (ARCHIVE, TRUST, "Signed by ops."),
-        ("unpacked", (), "The signer was not checked. To check the store that has built it, add --store-key FILE."),
+        ("unpacked", (), "Signed by the store with pki/prod/store.pub."),
     ):
         assert run(site, "verify", path, *options).stdout.splitlines() == [
             signature,
@@ -200,6 +200,7 @@ def test_verify_alone_tells_an_approver_the_signer_the_secrets_and_the_checksum(
             f"Checksum of SHA256SUMS, for the approval: {checksum}",
             f"{path}: good",
         ]
+    assert run(site / "out", "verify", "../unpacked").stdout.startswith("The signer was not checked.")
     [result] = read_json(site, "verify", ARCHIVE, *TRUST)["results"]
     assert (result["signedBy"], result["attachable"], result["obstacles"]) == ("ops", True, [])
     for name in ("change.txt", "change.html", "CHANGE.md"):
