@@ -167,6 +167,8 @@ def test_issued_certificates_are_reported_when_change_is_refused(tmp_path: Path)
     data["hosts"][1]["extraSANs"] = ["10.0.0.17"]
     write_spec(tmp_path, data)
     (tmp_path / "out/prod/2-configure").mkdir()
+    # The rest of a colleague's change, which only the finished files show to be another one.
+    (tmp_path / "out/prod/2-configure/gone.run").write_text('#!/bin/sh\nlabel="etcd prod, 2-configure: gone"\n')
     result = run(tmp_path, "build", "cluster.yaml")
     assert result.returncode == 4
     for name in ("etcd-server", "etcd-peer"):
