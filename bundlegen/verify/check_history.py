@@ -20,6 +20,7 @@ from bundlegen.record.previous import ChangeIdentity
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.canonical import CanonicalSpec
 from bundlegen.spec.model import Cluster
+from bundlegen.store.lineage import compute_change_id
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
 
 
@@ -55,10 +56,24 @@ def recompute_history_fields(record: ChangeRecord, bundles: Sequence[BundlePlan]
     return record.model_copy(update={**fields, "control_planes": planes}), doubts
 
 
+def find_change_with_legacy_id(record: ChangeRecord) -> str:
+    """Return the name of the change or its parent if its ID covers only the bundles of 0.6 or earlier, or else ""."""
+    if _has_legacy_id(record):
+        return record.change
+    return record.previous.identity.name if record.previous and record.previous.payload_digests else ""
+
+
+def _has_legacy_id(record: ChangeRecord) -> bool:
+    """Return whether the record regenerates a change whose ID was computed from the digests of its first build."""
+    digests = sorted(digest for host in record.hosts for digest in host.earlier_payload_digests[:1])
+    parent = record.identity.parent if record.identity else ""
+    return bool(digests) and compute_change_id(parent, record.change, digests) == record.change_id
+
+
 def _check_identity(
     record: ChangeRecord, identity: ChangeIdentity, cluster: Cluster, bundles: Sequence[BundlePlan]
 ) -> Iterator[str]:
-    if identity.compute_id() != record.change_id:
+    if identity.compute_id() != record.change_id and not _has_legacy_id(record):
         yield "its identity does not match the ID in the bundles"
     if identity.hosts != tuple(bundle.host for bundle in bundles):
         yield "it lists other hosts than its identity"

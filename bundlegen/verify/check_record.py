@@ -29,7 +29,7 @@ from bundlegen.sealing import sealed_keys
 from bundlegen.system.text import truncate_list
 from bundlegen.verify import ca_rotation
 from bundlegen.verify.check_bundle import BundleCheckResult
-from bundlegen.verify.check_history import recompute_history_fields
+from bundlegen.verify.check_history import find_change_with_legacy_id, recompute_history_fields
 from bundlegen.verify.reconstruct import is_first_change, read_bootstrap_config
 
 _MAX_REPORTED_FIELDS: Final = 6
@@ -88,10 +88,10 @@ def check_change_record(files: ChangeFiles, results: Sequence[BundleCheckResult]
         yield from _check_documents(files, expected_record, None if mismatches else content)
     for doubt in truncate_list(doubts):
         yield VerifyFinding(layout.RECORD_JSON, f"cannot prove what changes, because {doubt}", "unproven")
-    if record.previous and record.previous.payload_digests:
+    if name := find_change_with_legacy_id(record):
         message = (
-            f"cannot prove what changes, because the ID of {record.previous.identity.name} is from bundlegen 0.6 or "
-            "earlier, and does not cover its specification"
+            f"cannot prove what changes, because the ID of {name} is from bundlegen 0.6 or earlier, "
+            "and does not cover its specification"
         )
         yield VerifyFinding(layout.RECORD_JSON, message, "unprovable")
     if record.snapshot and not record.restore_test_of:

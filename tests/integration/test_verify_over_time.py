@@ -215,6 +215,15 @@ def test_first_change_after_a_release_without_ids_passes_in_full_only_with_a_vou
     assert "cannot prove what changes" in Workstation(tmp_path / "elsewhere").run(f"verify {change}", 6)
 
 
+def test_regenerated_change_of_a_release_without_ids_passes_in_full_only_with_a_voucher(tmp_path):
+    site = Workstation(thaw_site("0.6.0", "plain", tmp_path))
+    shutil.rmtree(site.output)
+    for name in ("create", "2-renew"):
+        site.run(f"build --change {name}")
+        site.run(f"verify out/prod/{name} --full")
+        Workstation(tmp_path / "elsewhere").run(f"verify {site.output / name}", 6)
+
+
 def test_signed_record_cannot_pass_off_its_parent_as_one_without_an_id(mine):
     mine.run("renew")
     record = mine.read_record("2-renew")
