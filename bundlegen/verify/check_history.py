@@ -20,14 +20,14 @@ from bundlegen.record.previous import ChangeIdentity
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.spec.canonical import CanonicalSpec
 from bundlegen.spec.model import Cluster
+from bundlegen.store.lineage import compute_change_id
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
 
 
 def recompute_history_fields(record: ChangeRecord, bundles: Sequence[BundlePlan]) -> tuple[ChangeRecord, list[str]]:
     """Return ``record`` with its statements about the previous change computed again, and what leaves them unproven.
 
-    Such a doubt is no fault. An honest record has one if the store has lost a certificate, or if a change is older than
-    the IDs.
+    Such a doubt is no fault. An honest record has one if the store has lost a certificate.
 
     Args:
         record: A record whose other fields agree with the bundles.
@@ -56,10 +56,24 @@ def recompute_history_fields(record: ChangeRecord, bundles: Sequence[BundlePlan]
     return record.model_copy(update={**fields, "control_planes": planes}), doubts
 
 
+def find_change_with_legacy_id(record: ChangeRecord) -> str:
+    """Return the name of the change or its parent if its ID covers only the bundles of 0.6 or earlier, or else ""."""
+    if _has_legacy_id(record):
+        return record.change
+    return record.previous.identity.name if record.previous and record.previous.payload_digests else ""
+
+
+def _has_legacy_id(record: ChangeRecord) -> bool:
+    """Return whether the record regenerates a change whose ID was computed from the digests of its first build."""
+    digests = sorted(digest for host in record.hosts for digest in host.earlier_payload_digests[:1])
+    parent = record.identity.parent if record.identity else ""
+    return bool(digests) and compute_change_id(parent, record.change, digests) == record.change_id
+
+
 def _check_identity(
     record: ChangeRecord, identity: ChangeIdentity, cluster: Cluster, bundles: Sequence[BundlePlan]
 ) -> Iterator[str]:
-    if identity.compute_id() != record.change_id:
+    if identity.compute_id() != record.change_id and not _has_legacy_id(record):
         yield "its identity does not match the ID in the bundles"
     if identity.hosts != tuple(bundle.host for bundle in bundles):
         yield "it lists other hosts than its identity"
@@ -75,7 +89,7 @@ def _check_parent(
 ) -> Iterator[str]:
     """Compare the previous change with the ID of the parent, and with the change that follows it."""
     previous, parent = baseline.previous, baseline.previous.identity
-    if parent.compute_id() != parent_id:
+    if previous.compute_id() != parent_id:
         yield f"its copy of {parent.name} does not match the ID of its parent"
     for bundle in bundles:
         if bundle.position.after == parent.name and parent_id not in bundle.position.lineage.known_ids:
