@@ -127,7 +127,7 @@ def _format_report_cells(output: report.ReportOutput) -> _Cells:
     return (output["script"], output["sha256"])
 
 
-def _format_reconcile_cells(output: reconcile.ReconcileOutput) -> _Cells:
+def _format_reconcile_cells(output: reconcile.JsonOutput) -> _Cells:
     return (output["cluster"], output["change"], _summarize_receipts(output))
 
 
