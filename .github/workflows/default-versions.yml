@@ -15,7 +15,8 @@ jobs:
     container:
       image: debian:13
       # The tests boot hosts in their own namespaces.
-      options: --privileged
+      # They keep their files in /dev/shm if it is large enough, which Docker's default of 64 MiB is not.
+      options: --privileged --shm-size=10g
     steps:
       - name: Install the prerequisites
         run: |

@@ -27,7 +27,8 @@ jobs:
       # Some long tests need Debian's packer, which Debian 13 does not have.
       image: debian:12
       # The tests boot hosts in their own namespaces.
-      options: --privileged
+      # They keep their files in /dev/shm if it is large enough, which Docker's default of 64 MiB is not.
+      options: --privileged --shm-size=10g
     steps:
       - name: Install the prerequisites
         run: |

@@ -16,7 +16,8 @@ jobs:
       # The compiler of Debian 13 rejects the source of Bash 4.4.
       image: debian:12
       # The sandbox has its own namespaces.
-      options: --privileged
+      # They keep their files in /dev/shm if it is large enough, which Docker's default of 64 MiB is not.
+      options: --privileged --shm-size=10g
     steps:
       - name: Install the prerequisites
         run: |
