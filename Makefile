@@ -101,7 +101,7 @@ picture: ## record the README's terminal picture on test hosts (needs root)
 	.venv/bin/python -m tests.e2e.terminal_picture
 
 wheel: ## build a reproducible wheel in out/dist/
-	@.ci/setup dev
+	@.ci/setup wheel
 	rm -rf build out/dist
 	mkdir -p build/share/bash build/share/zsh build/share/fish
 	.venv/bin/python -m bundlegen manual > build/share/bundlegen.1
@@ -111,7 +111,7 @@ wheel: ## build a reproducible wheel in out/dist/
 	umask 022 && SOURCE_DATE_EPOCH=315532800 .venv/bin/python -m pip -q wheel --no-deps --no-build-isolation -w out/dist .
 
 dist: ## build a single-file executable in dist/ that does not need Python
-	@.ci/setup dev
+	@.ci/setup dist
 	.ci/dist
 
 dist-oldest: ## build dist/ in Debian 11 for older systems, and test it in Debian 11 and 12 (needs root)

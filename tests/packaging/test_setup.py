@@ -20,7 +20,7 @@ from tests.lint.tree import ROOT
 from tests.support.declared_programs import read_declarations
 
 BASIC_TOOLS = ("bash", "cat", "chmod", "dirname", "env", "flock", "mkdir", "rm", "sed", "sha256sum")
-INPUTS = (".ci/setup", "setup.cfg", "pyproject.toml", ".ci/pins/run.txt", ".ci/pins/test.txt")
+INPUTS = (".ci/setup", "setup.cfg", "pyproject.toml", *(f".ci/pins/{name}.txt" for name in ("run", "dist", "test")))
 TEST_TOOLS = {command for _, commands in read_declarations([ROOT / "tests/packages.txt"]) for command in commands}
 
 APT_CACHE_WITH_CANDIDATE = 'echo "  Candidate: 1.2-3"'
@@ -124,6 +124,16 @@ def test_root_installs_only_the_missing_packages(machine: Machine) -> None:
     assert update.endswith(" update")
     assert install.endswith(" install --no-install-recommends makeself openssh-client")
     assert "apt-get update failed; going on" in result.stderr
+
+
+@pytest.mark.parametrize(("target", "packages", "pins"), [("wheel", "", "run"), ("dist", "makeself binutils", "dist")])
+def test_packaging_targets_install_no_test_tools(machine: Machine, target: str, packages: str, pins: str) -> None:
+    [level] = re.findall(rf"^{target}:.*\n\t@\.ci/setup (\w+)", (ROOT / "Makefile").read_text(), re.MULTILINE)
+    assert "".join(re.findall(r"--no-install-recommends -y (.*)", machine.setup(level).stderr)) == packages
+    for name in ("makeself", "objdump", "strip"):
+        machine.command(name)
+    assert machine.setup(level).returncode == 0
+    assert re.findall(r"-r \.ci/pins/(\w+)", "\n".join(machine.read_pip_calls())) == [pins]
 
 
 def test_second_setup_does_not_run_pip(machine: Machine) -> None:
