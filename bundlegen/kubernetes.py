@@ -17,6 +17,9 @@ from bundlegen.system import resources
 
 _OLD_REPOSITORY: Final = "k8s.gcr.io"
 _NEW_REPOSITORY: Final = "registry.k8s.io"
+DEFAULT_REPOSITORIES: Final = (_NEW_REPOSITORY, _OLD_REPOSITORY)
+_ETCD_ONLY_REPOSITORIES: Final = ("gcr.io/etcd-development", "quay.io/coreos")
+"""Where the etcd project publishes its image. They have no image of Kubernetes."""
 _NEW_REPOSITORY_FROM: Final = {22: 17, 23: 15, 24: 9}
 """Minor version -> first patch release that uses the new repository. Unlisted minor versions always use it."""
 _MIN_EXTERNAL_ETCD: Final = (3, 5, 24)
@@ -176,6 +179,11 @@ OLDEST_MINOR: Final = min(RELEASES_BY_MINOR)
 NEWEST_MINOR: Final = max(RELEASES_BY_MINOR)
 SUPPORTED_VERSION_RANGE: Final = f"1.{OLDEST_MINOR} to 1.{NEWEST_MINOR}"
 MAX_MINOR: Final = 999
+
+
+def is_mirror(repository: str | None) -> bool:
+    """Return whether an image repository stands in for that of Kubernetes."""
+    return bool(repository) and repository not in (*DEFAULT_REPOSITORIES, *_ETCD_ONLY_REPOSITORIES)
 
 
 def get_release(version: str) -> KubernetesRelease:

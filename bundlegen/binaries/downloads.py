@@ -1,4 +1,4 @@
-"""The script that downloads a cluster's binaries and images on a machine with internet access. No I/O."""
+"""The script that downloads a cluster's binaries and images from the internet or from mirrors. No I/O."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def render_download_script(cluster: Cluster, architecture: str, installed: Seque
     images = [
         {
             "name": shlex.quote(image),
-            "source": shlex.quote(required.get_download_source(image)),
+            "source": shlex.quote(required.get_download_source(cluster, image)),
             "file": required.archive_file_name(image),
         }
         for image in required.list_required_images(cluster)

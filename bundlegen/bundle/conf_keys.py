@@ -269,11 +269,11 @@ _SETUP_KEYS: Final = (
         diff_label="client port answers on",
         legacy_default="address",
     ),
-    # Where the metrics port listens: `loopback` only, or also on the host's `address`.
+    # Where the metrics port listens: `loopback` only, also on the host's `address`, or `everywhere`.
     ConfKey(
         "METRICS_ON",
         example="loopback",
-        pattern="(loopback|address)",
+        pattern="(loopback|address|everywhere)",
         diff_label="metrics port answers on",
         legacy_default="loopback",
     ),

@@ -6,7 +6,7 @@ The result is rendered again and compared with the file, so that every differenc
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from functools import reduce
 from operator import getitem
@@ -17,6 +17,7 @@ import yaml
 from bundlegen import layout
 from bundlegen.addresses import quote_for_message
 from bundlegen.bundle import member
+from bundlegen.bundle.adoption import list_preconditions
 from bundlegen.bundle.bundle_plan import build_configuration_entries
 from bundlegen.bundle.render import Renderer
 from bundlegen.errors import UsageError
@@ -44,12 +45,14 @@ class ImportedSpec:
         pending: The sections that lack a value which only the user knows.
         dropped: The settings that were not carried over.
         assumed: What the source does not state.
+        preconditions: What must change on the members before an adoption. None if the hosts are other machines.
     """
 
     data: dict[str, Any]
     pending: dict[str, Any] = field(default_factory=dict)
     dropped: list[str] = field(default_factory=list)
     assumed: list[str] = field(default_factory=list)
+    preconditions: list[str] | None = None
 
 
 def import_spec(source: KubeadmSource, hosts: Sequence[dict[str, Any]], version: str | None) -> ImportedSpec:
@@ -70,7 +73,9 @@ def import_spec(source: KubeadmSource, hosts: Sequence[dict[str, Any]], version:
     result.data["kubernetesVersion"] = version or _choose_version(result, source)
     _remove_default_flags(result.data)
     cluster = _drop_invalid_fields(result)
-    host = next((host for host in cluster.hosts if host.name == _get_member_name(source)), cluster.hosts[0])
+    host = _find_member(source, cluster)
+    if _has_same_machines(source, cluster, host):
+        result.preconditions = list_preconditions(source, cluster, host, _build_flags(cluster, host))
     _compare_flags(result, source, cluster, host)
     result.dropped += _list_unread_settings(source, cluster, host)
     result.assumed += _list_unstated_settings(source, cluster)
@@ -81,18 +86,44 @@ def _get_member_name(source: KubeadmSource) -> str:
     return source.flags.get("name") or source.node.get("name", "")
 
 
+def _list_own_addresses(source: KubeadmSource) -> set[str]:
+    """Return the IP addresses that the member of the file advertises."""
+    urls = ",".join(source.flags.get(name, "") for name in ("initial-advertise-peer-urls", "advertise-client-urls"))
+    hosts = {split_url(url)[0] for url in (*urls.split(","), *source.peer_urls.get(_get_member_name(source), ()))}
+    return _parse_addresses(hosts - LOOPBACK_HOSTS) or _parse_addresses([source.node.get("address", "")])
+
+
+def _parse_addresses(hosts: Iterable[str]) -> set[str]:
+    return {str(ipaddress.ip_address(host)) for host in hosts if _is_ip_address(host)}
+
+
+def _find_member(source: KubeadmSource, cluster: Cluster) -> HostSpec:
+    """Return the host that the file is for, by its address or else by its name. Without either, it is the first."""
+    addresses, name = _list_own_addresses(source), _get_member_name(source).lower()
+    return max(cluster.hosts, key=lambda host: (host.address in addresses, host.name == name))
+
+
+def _has_same_machines(source: KubeadmSource, cluster: Cluster, host: HostSpec) -> bool:
+    """Return whether the hosts can be the members of the file, and not new machines for their data."""
+    if not source.endpoints and (addresses := _list_own_addresses(source)):
+        return host.address in addresses
+    addresses = _parse_addresses(split_url(url)[0] for url in _list_member_urls(source).values())
+    return not addresses or any(other.address in addresses for other in cluster.hosts)
+
+
 def _list_member_urls(source: KubeadmSource) -> dict[str, str]:
     """Return a URL of each member by name. The members of ``etcd.external`` have no names, and are numbered."""
-    members = (entry.strip().partition("=") for entry in source.flags.get("initial-cluster", "").split(","))
-    named = {name: url for name, _, url in members if name}
+    named = {name: urls[0] for name, urls in source.peer_urls.items()}
     return named or {f"etcd{index}": url for index, url in enumerate(source.endpoints)}
 
 
 def _add_hosts(result: ImportedSpec, source: KubeadmSource, given: Sequence[dict[str, Any]]) -> None:
-    addresses = {name: split_url(url)[0] for name, url in _list_member_urls(source).items()}
+    # The name of a host has no capitals, so an adoption needs such a member renamed.
+    urls = _list_member_urls(source)
+    addresses = {name.lower(): split_url(url)[0] for name, url in urls.items()}
     hosts: list[dict[str, Any]] = [dict(host) for host in given]
     if not given:
-        hosts = [{"name": name, "address": address} for name, address in addresses.items()]
+        hosts = [{"name": name.lower(), "address": split_url(url)[0]} for name, url in urls.items()]
         _require_valid_hosts(result.data | {"hosts": hosts})
         result.assumed.append(
             f"the members are named {', '.join(addresses)}; to adopt them, enter their real names"
@@ -101,7 +132,7 @@ def _add_hosts(result: ImportedSpec, source: KubeadmSource, given: Sequence[dict
         )
     result.data["hosts"] = hosts
     sans = {name: [address] for name, address in addresses.items() if not _is_ip_address(address)}
-    sans.setdefault(_get_member_name(source), []).extend(source.sans)
+    sans.setdefault(_get_member_name(source).lower(), []).extend(source.sans)
     for host in hosts:
         automatic = ("", host["name"], host["address"], *LOOPBACK_HOSTS)
         if names := [san for san in dict.fromkeys(sans.pop(host["name"], ())) if san not in automatic]:
@@ -124,6 +155,7 @@ def _require_valid_hosts(data: dict[str, Any]) -> None:
         hint += "; a stacked etcd needs new machines, see: bundlegen help move-in"
         raise UsageError("--from: the file has neither initial-cluster nor etcd.external.endpoints", hint=hint)
     if problems := validate_spec(data).problems:
+        hint += "; before an adoption, the members need those names and addresses, and changing them restarts etcd"
         raise UsageError(f"--from: cannot use the members in the file: {problems[0].message}", hint=hint)
 
 
@@ -270,7 +302,7 @@ def _compare_flags(result: ImportedSpec, source: KubeadmSource, cluster: Cluster
     if source.endpoints and set(source.endpoints) != set(endpoints):
         result.dropped.append(f"etcd.external.endpoints: they become {', '.join(endpoints)}")
     added = [f"--{name}={flags[name]}" for name in flags if name not in source.flags and "initial-cluster" not in name]
-    if added and "Pod" in source.unread:
+    if added and source.is_manifest:
         result.assumed.append(f"etcd also gets kubeadm's flags {' '.join(added)}")
 
 

@@ -29,10 +29,14 @@ def client_urls(cluster: Cluster, host: AnyHostSpec) -> str:
     addresses_by_mode = {
         "address": [host.address],
         "loopback-too": [loopback_for(host.address), host.address],
-        "everywhere": ["::" if ":" in host.address else "0.0.0.0"],  # noqa: S104 - explicitly configured; uses TLS
+        "everywhere": [_get_wildcard_address(host)],
     }
     addresses = addresses_by_mode[cluster.etcd.listen_on]
     return ",".join(f"https://{format_url_host(address)}:{cluster.ports.client}" for address in addresses)
+
+
+def _get_wildcard_address(host: AnyHostSpec) -> str:
+    return "::" if ":" in host.address else "0.0.0.0"  # noqa: S104 - only if the specification asks for it
 
 
 def peer_url(cluster: Cluster, host: AnyHostSpec) -> str:
@@ -45,12 +49,14 @@ def metrics_url(cluster: Cluster, host: AnyHostSpec) -> str:
     return f"http://{format_url_host(loopback_for(host.address))}:{cluster.ports.metrics}"
 
 
-def metrics_urls(cluster: Cluster, host: AnyHostSpec) -> str:
-    """Return the value of ``--listen-metrics-urls``.
+def get_probe_address(cluster: Cluster, host: AnyHostSpec) -> str:
+    """Return the address of the first metrics URL, which kubeadm's probes use (GetEtcdProbeEndpoint)."""
+    return _get_wildcard_address(host) if cluster.etcd.metrics_on == "everywhere" else loopback_for(host.address)
 
-    The loopback URL comes first because kubeadm's probes use the first URL (GetEtcdProbeEndpoint).
-    """
-    urls = [metrics_url(cluster, host)]
+
+def metrics_urls(cluster: Cluster, host: AnyHostSpec) -> str:
+    """Return the value of ``--listen-metrics-urls``."""
+    urls = [f"http://{format_url_host(get_probe_address(cluster, host))}:{cluster.ports.metrics}"]
     if cluster.etcd.metrics_on == "address":
         urls.append(f"http://{format_url_host(host.address)}:{cluster.ports.metrics}")
     return ",".join(urls)
@@ -139,9 +145,9 @@ def etcd_image(cluster: Cluster) -> str:
 
 
 def pause_image(cluster: Cluster) -> str:
-    """Return kubeadm's default sandbox image. The container runtime may be configured to use a different one."""
+    """Return the members' sandbox image. A runtime from a package may be configured to use a different one."""
     release = cluster.kubernetes
-    return f"{release.default_repository}/pause:{release.pause_tag}"
+    return f"{cluster.kubelet.pause_image_repository or release.default_repository}/pause:{release.pause_tag}"
 
 
 def build_managed_etcd_args(

@@ -8,7 +8,6 @@ from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final
 
 from bundlegen import kubernetes, layout
-from bundlegen.addresses import loopback_for
 from bundlegen.bundle import conf, kubeadm, member
 from bundlegen.bundle.member import build_kubelet_configuration
 from bundlegen.bundle.metadata import BundleMetadata
@@ -145,7 +144,7 @@ class Renderer:
             advertise_client_urls=member.client_url(self.cluster, host),
             flags=member.build_etcd_flags(self.cluster, host, self._token, self._get_bootstrap_config(host)),
             image=member.etcd_image(self.cluster),
-            metrics_host=loopback_for(host.address),
+            metrics_host=member.get_probe_address(self.cluster, host),
             probes=self._release.probes,
             probe_port="probe-port" if self._release.has_named_probe_port else self.cluster.ports.metrics,
             priority=kubernetes.PRIORITY_NODE_CRITICAL,

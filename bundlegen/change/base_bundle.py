@@ -22,7 +22,7 @@ from bundlegen.output.ownership import take_inventory
 from bundlegen.payload.downloads import Downloads, require_member_images
 from bundlegen.payload.entries import build_carrier_entries
 from bundlegen.payload.placement import index_images, list_items
-from bundlegen.plan.defaults import apply_defaults
+from bundlegen.plan.defaults import apply_defaults, with_containerd_defaults
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER
@@ -51,7 +51,7 @@ def write_base_bundle(
     Returns:
         False if the files were up to date.
     """
-    cluster = apply_defaults(downloads.spec.cluster).model_copy(update={"trust": trust})
+    cluster = with_containerd_defaults(apply_defaults(downloads.spec.cluster)).model_copy(update={"trust": trust})
     archives = downloads.archives or ()
     if cluster.binaries is not None and archives:
         require_member_images(downloads, cluster)

@@ -51,6 +51,7 @@ from bundlegen.store import signing_keys
 from bundlegen.store.entries import EarlierBuild
 from bundlegen.store.snapshots import SealedSnapshot
 from bundlegen.store.store import IssuedCertificates, Store
+from bundlegen.system.files import MAX_KEY_FILE_BYTES, read_small_file
 from bundlegen.system.text import truncate_list
 from bundlegen.system.threads import map_ahead, open_thread_pool
 from bundlegen.verify import ca_rotation
@@ -126,12 +127,20 @@ def write_change_files(
         staging.write(name, [content], mode)
     checksums = builder.render_checksums(staging.checksums)
     staging.write(layout.CHECKSUMS_FILE, [checksums])
-    staging.write(layout.STORE_SIGNATURE_FILE, [sign_checksums(checksums, keys.values())])
+    staging.write(layout.STORE_SIGNATURE_FILE, [sign_checksums(checksums, keys.values(), _read_signature(plan))])
     _verify_staged_change(staging, record)
     # The operator puts the snapshot of a restore next to the bundles.
     if record.has_host_keys and not plan.operation.restores_cluster:
         staging.make_public()
     return StagedChange(record, checksums, written.payload.to_stored(), identity)
+
+
+def _read_signature(plan: BuildPlan) -> bytes:
+    """Return the store's signature in the change directory, or empty bytes."""
+    try:
+        return read_small_file(plan.directory / layout.STORE_SIGNATURE_FILE, MAX_KEY_FILE_BYTES)
+    except OSError:
+        return b""
 
 
 def _write_bundles(
@@ -267,9 +276,8 @@ def _list_tool_versions(plan: Plan, hosts: Sequence[RecordHost]) -> dict[str, st
 
 
 def _describe_payload_file(payload: ChangePayload) -> RecordPayloadFile:
-    if payload.file is None:
-        return RecordPayloadFile(file=layout.PAYLOAD_FILE, size=None, sha256=None)
-    return RecordPayloadFile(file=layout.PAYLOAD_FILE, size=payload.file.size, sha256=payload.file.sha256)
+    size, checksum = (None, None) if payload.file is None else (payload.file.size, payload.file.sha256)
+    return RecordPayloadFile(file=layout.PAYLOAD_FILE, size=size, sha256=checksum, omitted=payload.lacks_file)
 
 
 def _build_previous_member_records(plan: Plan) -> tuple[RecordMember, ...]:

@@ -139,7 +139,7 @@ def read_inputs(spec: Path, request: Request, settings: BuildSettings) -> Inputs
     # The history stands in for lost downloads, unless their absence might be an edit.
     are_optional = bool(request.operation or request.thin or request.by or settings.change)
     change = history.find_by_name(settings.change or "") or history.latest
-    downloads = read_downloads(loaded, change, cluster_output, are_optional=are_optional)
+    downloads = read_downloads(loaded, change, cluster_output, are_optional=are_optional, accepts_thin=True)
     now = clock.issuing_time(allow_skew=settings.source_date)
     inputs = Inputs(downloads=downloads, request=request, settings=settings, history=history, now=now)
     return _continue_migration(inputs) if history.is_inherited else inputs

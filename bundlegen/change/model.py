@@ -54,6 +54,11 @@ class BuildPlan(Plan):
         return self.inputs.store
 
     @property
+    def has_payload_file(self) -> bool:
+        """Whether the steps can take the shared payload file from the change directory."""
+        return self.request.thin and not self.payload.lacks_file
+
+    @property
     def directory(self) -> Path:
         """The change directory."""
         return self.inputs.cluster_output / self.name

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from bundlegen.plan.decision import REPEAT_PERIOD
-from bundlegen.plan.defaults import apply_defaults, with_kubelet_defaults
+from bundlegen.plan.defaults import apply_defaults, with_service_defaults
 from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import list_host_differences
 from bundlegen.spec.model import Cluster
@@ -22,7 +22,7 @@ def list_pending_default_notes(
     latest = plan.existing_entry
     if latest is None or rebuild is not None or request.operation or request.by or request.replace:
         return
-    wanted = with_kubelet_defaults(apply_defaults(spec), plan.cluster)
+    wanted = with_service_defaults(apply_defaults(spec), plan.cluster)
     # A rotation of the CA has to be finished first.
     if len(latest.cas) > 1 or not (differences := list_host_differences(plan.cluster, wanted)):
         return

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.change.build import BuildResult
@@ -63,7 +64,7 @@ def _print_change(result: BuildResult, arguments: Arguments, console: Console) -
         console.info(f"{result.directory} is up to date; nothing was written")
     lines = [
         *_describe_change(result),
-        *_list_bundles(result.record),
+        *_list_bundles(result.record, result.directory),
         *([] if _is_first_build(result) else [f"Outcome: {result.plan.outcome}"]),
         f"The change is in {result.directory}{os.sep}",
         *_describe_key_protection(result),
@@ -173,14 +174,14 @@ def _describe_change(result: BuildResult) -> list[str]:
     return lines
 
 
-def _list_bundles(record: ChangeRecord) -> list[str]:
+def _list_bundles(record: ChangeRecord, directory: Path) -> list[str]:
     """Return a table of a change's bundles and shared files, unless it is a first change with only the bundles."""
     if not (record.after or record.base or record.payload):
         return []
     rows = [(host.name, host.bundle, format_size(host.size), format_date(host.first_expiry)) for host in record.hosts]
     if record.base is not None:
         rows.append(("(images)", record.base.bundle, format_size(record.base.size), "-"))
-    if record.payload is not None:
+    if record.payload is not None and (directory / record.payload.file).exists():
         size = "-" if record.payload.size is None else format_size(record.payload.size)
         rows.append(("(shared)", record.payload.file, size, "-"))
     return [format_table(("HOST", "BUNDLE", "SIZE", "FIRST EXPIRY"), rows)]

@@ -14,6 +14,7 @@ from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.images import detect_architecture
 from bundlegen.errors import EXIT_OK, BundlegenError, UsageError
 from bundlegen.images.contents import UNAME_MACHINE_BY_GOARCH
+from bundlegen.images.required import find_mirror
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.load import load_existing_spec
 from bundlegen.spec.model import Cluster
@@ -33,9 +34,15 @@ def run(arguments: Arguments, console: Console) -> int:
     other_architecture = "" if known_architecture else "; for another architecture, add --arch"
     directory = cluster.binaries and cluster.binaries.directory
     next_step = "and build" if directory else "and add the lines that the script prints"
+    access = "internet access, curl and skopeo."
+    if mirror := find_mirror(cluster):
+        access = (
+            f"curl and skopeo. The images come from {mirror}; for mirrors of the binaries, set KUBERNETES_URL and "
+            "GITHUB_URL."
+        )
     console.info(
         f"this script downloads Kubernetes {cluster.kubernetes_version} for {architecture} hosts{other_architecture}.\n"
-        "Run it with sh on a machine that has internet access, curl and skopeo.\n"
+        f"Run it with sh on a machine that has {access}\n"
         f"Then copy the {directory or 'downloads'} directory next to {arguments.spec}, {next_step}."
     )
     return EXIT_OK

@@ -46,7 +46,7 @@ def run(arguments: Arguments, console: Console) -> int:
         {
             "image": image,
             "file": f"images/{required.archive_file_name(image)}",
-            "command": list(required.build_fetch_command(image, architecture)),
+            "command": list(required.build_fetch_command(cluster, image, architecture)),
         }
         for image in required.list_required_images(cluster)
     ]
@@ -55,9 +55,10 @@ def run(arguments: Arguments, console: Console) -> int:
         console.print_json(output)
         return EXIT_OK
     console.print_result(format_download_commands(downloads))
+    access = f"access to {mirror}" if (mirror := required.find_mirror(cluster)) else "internet access"
     console.info(
         f"these commands download images for {architecture} hosts; for another architecture, change --override-arch.\n"
-        f"Run them on a machine with internet access, and copy the images directory next to {arguments.spec}.\n"
+        f"Run them on a machine with {access}, and copy the images directory next to {arguments.spec}.\n"
         "Then add this line to the specification: images: [images/*.tar]"
     )
     return EXIT_OK

@@ -7,6 +7,7 @@ import sys
 from pathlib import Path
 from typing import Final
 
+from bundlegen.bundle.kubeadm_import import ImportedSpec
 from bundlegen.change.signing_key import KEY_PATH, create_signing_key
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.init_from import render_imported_spec
@@ -24,7 +25,7 @@ _SIGNING_KEY: Final = "signing-key"
 
 def run(arguments: Arguments, console: Console) -> int:
     """Print a commented specification for the given hosts, or write it to the new file given with ``--file``."""
-    text, warnings = _render_spec(arguments)
+    text, warnings, imported = _render_spec(arguments)
     if arguments.create_signing_key:
         warnings += _create_signing_key(arguments)
     if arguments.file is None:
@@ -33,14 +34,14 @@ def run(arguments: Arguments, console: Console) -> int:
         write_new_file(arguments.file, text)
     if arguments.name is None:
         console.info(f"the cluster is named {DEFAULT_CLUSTER_NAME}; use --name to give each cluster a unique name")
-    _print_next_steps(arguments, console)
+    _print_next_steps(arguments, imported, console)
     for warning in warnings:
         console.warn(UrgentWarning(warning))
     return EXIT_OK
 
 
-def _render_spec(arguments: Arguments) -> tuple[str, list[str]]:
-    """Return the text of the specification, and the warnings about it."""
+def _render_spec(arguments: Arguments) -> tuple[str, list[str], ImportedSpec | None]:
+    """Return the text of the specification, the warnings about it, and what ``--from`` has imported."""
     if arguments.from_file is not None:
         return render_imported_spec(arguments.from_file, arguments)
     if not arguments.host_addresses:
@@ -50,7 +51,7 @@ def _render_spec(arguments: Arguments) -> tuple[str, list[str]]:
     text = render_starter_spec(
         arguments.host_addresses, arguments.name, arguments.kubernetes_version, production=arguments.production
     )
-    return text, []
+    return text, [], None
 
 
 def _create_signing_key(arguments: Arguments) -> list[str]:
@@ -68,7 +69,7 @@ def _create_signing_key(arguments: Arguments) -> list[str]:
     return [f"the signing key has no passphrase; to set one, run: {command}"]
 
 
-def _print_next_steps(arguments: Arguments, console: Console) -> None:
+def _print_next_steps(arguments: Arguments, imported: ImportedSpec | None, console: Console) -> None:
     if arguments.production and arguments.file is None:
         steps = _list_production_steps(Path(DEFAULT_SPEC), has_key=False)
         console.info("\n".join([f"save this as {DEFAULT_SPEC}, then follow these steps:", *steps]))
@@ -78,11 +79,10 @@ def _print_next_steps(arguments: Arguments, console: Console) -> None:
             key = arguments.file.parent / KEY_PATH
             lines.append(f"Later commands sign with {key}, which {SIGNERS_FILE} lists and Git ignores.")
         console.print_summary([*lines, *_list_production_steps(arguments.file, has_key=arguments.create_signing_key)])
-    elif arguments.file is not None and arguments.from_file is not None:
+    elif arguments.file is not None and imported is not None:
         console.info(
             f"wrote {arguments.file}; review it, and then choose (see bundlegen help move-in):\n"
-            f"To take over the running members, set pki.ca to their CA files, and run: "
-            f"{Command('adopt', arguments.file)}\n"
+            f"{_describe_adoption(arguments.file, imported)}"
             f"To move the data to new hosts: {Command('restore', arguments.file)}\n"
             f"To create an empty cluster: {Command('build', arguments.file)}"
         )
@@ -92,6 +92,14 @@ def _print_next_steps(arguments: Arguments, console: Console) -> None:
         console.info(f"if the hosts have no kubelet and containerd, first run the script from: {downloads}")
     elif sys.stdout is not None and sys.stdout.isatty():
         console.info(f"nothing was saved; repeat the command with --file {DEFAULT_SPEC}")
+
+
+def _describe_adoption(spec: Path, imported: ImportedSpec) -> str:
+    """Return the line that offers the adoption, or an empty string if the hosts are not the running members."""
+    if imported.preconditions is None:
+        return ""
+    first = "first change them as listed below, which restarts them. Then " if imported.preconditions else ""
+    return f"To take over the running members, {first}set pki.ca to their CA files, and run: {Command('adopt', spec)}\n"
 
 
 def _list_production_steps(spec: Path, *, has_key: bool) -> list[str]:

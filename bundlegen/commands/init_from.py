@@ -19,10 +19,14 @@ from bundlegen.system.jinja import format_yaml_block
 from bundlegen.system.text import sanitize_line
 
 _PLACEHOLDER_HOST: Final = "placeholder=10.0.0.1"
+_PRECONDITIONS_HEADING: Final = (
+    "before an adoption, change this in /etc/kubernetes/manifests/etcd.yaml on every member, with its own name and "
+    "address.\nThat restarts etcd, so take a snapshot, change one member at a time, and wait until all are healthy:"
+)
 
 
-def render_imported_spec(path: Path, arguments: Arguments) -> tuple[str, list[str]]:
-    """Return the text of the specification for a kubeadm file, and the warnings about how the two differ.
+def render_imported_spec(path: Path, arguments: Arguments) -> tuple[str, list[str], ImportedSpec]:
+    """Return the text of the specification for a kubeadm file, the warnings about how the two differ, and the import.
 
     Raises:
         SpecError: The file is unreadable, or describes no etcd.
@@ -52,12 +56,16 @@ def render_imported_spec(path: Path, arguments: Arguments) -> tuple[str, list[st
         *(format_yaml_block({name: value}) for name, value in data.items() if value),
         *(textwrap.indent(format_yaml_block({name: value}), "#") for name, value in imported.pending.items()),
     ]
-    return "\n".join(blocks), warnings
+    return "\n".join(blocks), warnings, imported
 
 
 def _list_warnings(imported: ImportedSpec) -> list[str]:
     return [
         "\n".join([heading, *(f"* {sanitize_line(line)}" for line in lines)])
-        for heading, lines in (("not carried over:", imported.dropped), ("assumed:", imported.assumed))
+        for heading, lines in (
+            ("not carried over:", imported.dropped),
+            ("assumed:", imported.assumed),
+            (_PRECONDITIONS_HEADING, imported.preconditions),
+        )
         if lines
     ]

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import os
+import stat
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
+from typing import Final
 
 from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.dispatch import run_and_report
@@ -21,13 +24,16 @@ from bundlegen.system.invocation import Command
 from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_table
 
+_DRIVE_SEARCH_DEPTH: Final = 3
+"""The depth of a change in a copy of the whole output directory."""
+
 
 def run(arguments: Arguments, console: Console) -> int:
     """Print the clusters' unlock codes on the terminal, or write them to the new private file given with ``--file``.
 
     Raises:
         UsageError: Standard output is not a terminal and ``--file`` is missing. The codes could end up in a log.
-            Or that file is in a change.
+            Or that file would travel with bundles.
     """
     clusters = tuple(dict.fromkeys(arguments.clusters))
     selection = () if arguments.change is None else ("--change", arguments.change)
@@ -37,12 +43,8 @@ def run(arguments: Arguments, console: Console) -> int:
             "cannot print unlock codes: standard output is not a terminal",
             hint=f"to write them to a private file, run: {command}",
         )
-    parents = () if arguments.file is None else arguments.file.resolve().parents
-    if directory := next((parent for parent in parents if _has_bundles(parent)), None):
-        raise UsageError(
-            f"--file {arguments.file}: {directory} travels with the bundles, so it must not have their codes",
-            hint="name a file in your home directory",
-        )
+    if arguments.file is not None:
+        _require_place_without_bundles(arguments.file, arguments.pki)
     rows: list[tuple[str, ...]] = []
 
     def add_codes(cluster: str) -> int:
@@ -60,14 +62,44 @@ def run(arguments: Arguments, console: Console) -> int:
             console.print_result(table)
         else:
             write_new_file(arguments.file, f"{table}\n", MODE_SECRET)
-            console.info(
-                f"wrote {arguments.file} (mode 0600); deliver each code to its host separately from the bundle"
-            )
+            _report_file(arguments.file, console)
     return next(filter(None, exit_codes), EXIT_OK)
+
+
+def _require_place_without_bundles(file: Path, store: Path) -> None:
+    """Raise UsageError if ``file`` would be in a change, next to a copy of one, or on a drive that has one."""
+    parents = file.resolve().parents
+    # The directories around the store and the home directory are the workstation's, whatever else they contain.
+    homes = (store.resolve(), Path(os.path.expanduser("~")).resolve())  # noqa: PTH111 - Path.home can raise
+    outside = [parent for parent in parents if not any(home.is_relative_to(parent) for home in homes)]
+    candidates = [*parents, *(path for parent in outside for path in _list_subdirectories(parent, 1))]
+    if outside:
+        candidates += _list_subdirectories(next(filter(os.path.ismount, outside), outside[0]), _DRIVE_SEARCH_DEPTH)
+    if directory := next(filter(_has_bundles, candidates), None):
+        raise UsageError(
+            f"--file {file}: that place travels with the bundles in {directory}, so it must not have their codes",
+            hint="name a file in your home directory",
+        )
+
+
+def _list_subdirectories(directory: Path, depth: int) -> Iterator[Path]:
+    with suppress(OSError):
+        for path in sorted(directory.iterdir()):
+            if os.path.isdir(path):  # noqa: PTH112 - Path.is_dir can raise
+                yield path
+                yield from _list_subdirectories(path, depth - 1) if depth > 1 else ()
 
 
 def _has_bundles(directory: Path) -> bool:
     return os.path.lexists(directory / CHECKSUMS_FILE) and any(directory.glob(f"*{BUNDLE_SUFFIX}*"))
+
+
+def _report_file(file: Path, console: Console) -> None:
+    """Print the mode that the file has. FAT and many shares ignore the one that was asked for."""
+    mode = stat.S_IMODE(file.stat().st_mode)
+    console.info(f"wrote {file} (mode {mode:04o}); deliver each code to its host separately from the bundle")
+    if mode & (stat.S_IRWXG | stat.S_IRWXO):
+        console.warn(UrgentWarning(f"other users may be able to read {file}, because its file system ignores modes"))
 
 
 def _load_current_codes(store: Path, console: Console) -> list[tuple[str, str]]:

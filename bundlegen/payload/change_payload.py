@@ -16,7 +16,7 @@ from bundlegen.images.contents import find_common_architecture
 from bundlegen.layout import DEFAULT_COMPRESSOR
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.payload import payload_file, placement
-from bundlegen.payload.downloads import Downloads, require_member_images
+from bundlegen.payload.downloads import Downloads, add_advice, require_member_images
 from bundlegen.payload.entries import measure_payload_file
 from bundlegen.payload.stored import StoredArchive, StoredFile, StoredPayload
 from bundlegen.plan.hints import format_correction_hint
@@ -36,6 +36,7 @@ class ChangePayload:
         file: The size and checksum of the shared payload file, if they are known.
         pieces: The items that have been compressed, by path.
         omitted: The names of the items that a restore would embed if the workstation had them.
+        lacks_file: Whether the steps must ask for the shared payload file, which the workstation could not write.
     """
 
     plan: placement.PayloadPlan
@@ -44,6 +45,7 @@ class ChangePayload:
     file: StoredFile | None
     pieces: Mapping[str, PayloadPiece] = field(default_factory=dict)
     omitted: frozenset[str] = frozenset()
+    lacks_file: bool = False
 
     @property
     def carried_items(self) -> list[PayloadItem]:
@@ -68,6 +70,7 @@ class ChangePayload:
             source_checksum=self.downloads.checksum if self.archives == self.downloads.archives else "",
             file=self.file,
             embedded={host: names for host, names in embedded.items() if names},
+            lacks_file=self.lacks_file,
         )
 
 
@@ -92,7 +95,8 @@ def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool)
         omitted = _list_omitted_items(plan, payload_plan, downloads)
         payload_plan = _expect_on_hosts(payload_plan, omitted)
     file = _find_recorded_file(plan, payload_plan)
-    payload = ChangePayload(payload_plan, downloads, archives, file, omitted=omitted)
+    lacks_file = _lacks_shared_file(plan, payload_plan, downloads)
+    payload = ChangePayload(payload_plan, downloads, archives, file, omitted=omitted, lacks_file=lacks_file)
     if plan.outcome.name == "keep":
         return payload
     _require_available_items(plan, payload)
@@ -105,6 +109,16 @@ def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool)
     if plan.cluster.binaries is not None and archives and needs_images and plan.outcome.may_issue:
         require_member_images(downloads, plan.cluster)
     return payload
+
+
+def _lacks_shared_file(plan: Plan, payload_plan: placement.PayloadPlan, downloads: Downloads) -> bool:
+    """Return whether a thin change has no shared payload file. A rebuild keeps the answer, and so the same record."""
+    if not plan.request.thin:
+        return False
+    existing = plan.existing_entry
+    if plan.outcome.may_issue or existing is None or existing.payload is None:
+        return bool(downloads.list_unavailable(payload_plan.items))
+    return existing.payload.lacks_file
 
 
 def _require_recorded_archives(plan: Plan, archives: Sequence[StoredArchive] | None) -> None:
@@ -163,13 +177,18 @@ def _require_available_items(plan: Plan, payload: ChangePayload) -> None:
     unavailable = downloads.list_unavailable(payload.carried_items)
     if not unavailable:
         return
-    if downloads.error is None or plan.existing_entry is not None:
+    if downloads.error is None:
         raise downloads.explain_unavailable(unavailable[0])
     options = {"--base": request.base, "--embed-payload": request.embed_payload}
     used = " and ".join(option for option, is_used in options.items() if is_used)
     remedy = f"remove {used} and add --thin" if used else "add --thin"
-    first, *others = downloads.error.problems
-    raise SpecError([first._replace(hint=f"{first.hint}; to build without the downloads, {remedy}"), *others])
+    advice = f"to build without the downloads, {remedy}"
+    if plan.existing_entry is not None:
+        advice = (
+            f"these files are needed to write the bundles of {plan.name} again; to build the next change without "
+            "them, add --thin to its command"
+        )
+    raise add_advice(downloads.error, advice)
 
 
 def _require_effective_options(plan: Plan, payload: ChangePayload) -> None:

@@ -13,6 +13,7 @@ from bundlegen.binaries.downloads import format_download_remedy
 from bundlegen.binaries.elf import require_binary_size
 from bundlegen.binaries.pack import compress_binaries
 from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.member import etcd_image, pause_image
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import BundlegenError, ConflictError, Problem, SpecError
 from bundlegen.images import archive, pack, required
@@ -24,6 +25,7 @@ from bundlegen.payload.stored import StoredArchive
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.pause_image import PAUSE_REPOSITORY, with_pause_repository
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.system.threads import open_thread_pool
 
@@ -114,7 +116,12 @@ class Downloads:
 
 
 def read_downloads(
-    loaded: LoadedSpec, change: HistoryEntry | None, cluster_output: Path, *, are_optional: bool
+    loaded: LoadedSpec,
+    change: HistoryEntry | None,
+    cluster_output: Path,
+    *,
+    are_optional: bool,
+    accepts_thin: bool = False,
 ) -> Downloads:
     """Read and check the image archives and the binaries.
 
@@ -123,6 +130,7 @@ def read_downloads(
         change: The change that describes the current payload, or None for a new cluster.
         cluster_output: The cluster's output directory.
         are_optional: Whether to use the checksums in ``change`` if a file is missing or invalid.
+        accepts_thin: Whether the command has ``--thin``, which makes the files optional.
 
     Raises:
         SpecError: A file is missing or invalid, or does not match the cluster or the other files.
@@ -130,11 +138,17 @@ def read_downloads(
     fallback = change if are_optional else None
     try:
         downloads = _identify_files(loaded, change, cluster_output)
+        if change is None:
+            downloads = _accept_default_pause_image(loaded, downloads)
+        _require_correct_names(downloads)
         binaries = loaded.cluster.binaries
         # A pattern under images can still match after an archive that the hosts need was lost.
         if binaries is not None and (binaries.directory or _has_member_images(loaded.cluster, fallback)):
-            require_member_images(downloads, loaded.cluster)
+            require_member_images(downloads, downloads.spec.cluster)
     except SpecError as error:
+        if accepts_thin and change is not None and not are_optional and loaded.download_problems:
+            advice = "to build a new change other than an upgrade without the downloads, add --thin"
+            raise add_advice(error, advice) from error
         if fallback is None or (recorded := _recall_downloads(loaded, fallback, cluster_output)) is None:
             raise
         archives = recorded.archives
@@ -142,6 +156,37 @@ def read_downloads(
             archives = salvage.recover_archives(fallback, cluster_output / fallback.name)
         return replace(recorded, archives=archives, error=error, change=change)
     return replace(downloads, change=change)
+
+
+def add_advice(error: SpecError, advice: str) -> SpecError:
+    """Return an error about the downloads with a further remedy, which applies to all of its problems."""
+    first, *others = error.problems
+    return SpecError([first._replace(hint=f"{first.hint}; {advice}"), *others])
+
+
+def _accept_default_pause_image(loaded: LoadedSpec, downloads: Downloads) -> Downloads:
+    """Return the downloads of a new cluster with kubeadm's name for the pause image, if they have only that one."""
+    is_from_mirror = loaded.cluster.kubelet.pause_image_repository and PAUSE_REPOSITORY not in loaded.tree.positions
+    if not is_from_mirror or _has_pause_image(downloads):
+        return downloads
+    default = replace(loaded, cluster=with_pause_repository(loaded.cluster, None))
+    alternative = _identify_files(default, None, downloads.cluster_output)
+    return alternative if _has_pause_image(alternative) else downloads
+
+
+def _has_pause_image(downloads: Downloads) -> bool:
+    return not required.describe_missing_images([pause_image(downloads.spec.cluster)], downloads.images)
+
+
+def _require_correct_names(downloads: Downloads) -> None:
+    """Raise SpecError if a required name is on the wrong image, which a host would notice only when etcd fails."""
+    hint = "download the images again, and save each in its own archive; podman save needs -m for several images"
+    if messages := required.describe_mislabeled_images(downloads.spec.cluster, index_images(downloads.archives or ())):
+        raise SpecError(Problem(_locate_images(downloads.spec), "images", message, hint) for message in messages)
+
+
+def _locate_images(loaded: LoadedSpec) -> str:
+    return loaded.locate_field(("images",) if loaded.cluster.images else ("binaries",))
 
 
 def _identify_files(loaded: LoadedSpec, change: HistoryEntry | None, cluster_output: Path) -> Downloads:
@@ -253,7 +298,14 @@ def _has_member_images(cluster: Cluster, change: HistoryEntry | None) -> bool:
 
 def require_member_images(downloads: Downloads, cluster: Cluster) -> None:
     """Raise SpecError unless the archives contain the etcd and pause images, which a bare host cannot pull."""
-    location = downloads.spec.locate_field(("images",) if downloads.spec.cluster.images else ("binaries",))
-    hint = f"check etcd.imageTag and etcd.imageRepository; {format_download_remedy()}"
-    if messages := required.describe_missing_images(required.needed_images(cluster), downloads.images):
-        raise SpecError(Problem(location, "images", message, hint) for message in messages)
+    fields_by_image = {
+        etcd_image(cluster): "etcd.imageTag and etcd.imageRepository",
+        pause_image(cluster): "kubernetesVersion and kubelet.pauseImageRepository",
+    }
+    problems = [
+        Problem(_locate_images(downloads.spec), "images", message, f"check {fields}; {format_download_remedy()}")
+        for image, fields in fields_by_image.items()
+        for message in required.describe_missing_images([image], downloads.images)
+    ]
+    if problems:
+        raise SpecError(problems)

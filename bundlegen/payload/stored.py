@@ -51,9 +51,11 @@ class StoredPayload(JsonModel):
         source_checksum: One checksum for all the downloads. While it matches, they are not parsed again.
         file: The shared payload file, whether or not the change has one. None if it has never been computed.
         embedded: The names of the items in each bundle that embeds any, by host.
+        lacks_file: Whether the change was first built without its shared payload file, so that no step lists that.
     """
 
     archives: tuple[StoredArchive, ...] | None = None
     source_checksum: str = ""
     file: StoredFile | None = None
     embedded: dict[str, tuple[_FileName, ...]] = Field(default_factory=dict)
+    lacks_file: bool = False

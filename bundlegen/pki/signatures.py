@@ -24,10 +24,23 @@ def encode_public_key(key: ec.EllipticCurvePublicKey) -> str:
     return b64encode(der).decode()
 
 
-def sign_checksums(checksums: bytes, keys: Iterable[ec.EllipticCurvePrivateKey]) -> bytes:
-    """Return the signature file. It is the same at every call (RFC 6979), so builds stay reproducible."""
-    algorithm = ec.ECDSA(hashes.SHA256(), deterministic_signing=True)
-    return b"".join(_format_line(encode_public_key(key.public_key()), key.sign(checksums, algorithm)) for key in keys)
+def sign_checksums(checksums: bytes, keys: Iterable[ec.EllipticCurvePrivateKey], earlier: bytes = b"") -> bytes:
+    """Return the signature file. It is the same at every call if OpenSSL can sign deterministically (RFC 6979).
+
+    Args:
+        checksums: The content of SHA256SUMS.
+        keys: The keys that sign.
+        earlier: The signature file of an earlier build. It is returned if the same keys have signed the same content,
+            so that a repeated build changes no file even if one of the two signatures is randomized.
+    """
+    keys_by_name = {encode_public_key(key.public_key()): key for key in keys}
+    if list_signers(checksums, earlier) == tuple(keys_by_name):
+        return earlier
+    try:
+        algorithm = ec.ECDSA(hashes.SHA256(), deterministic_signing=True)
+    except UnsupportedAlgorithm:  # In FIPS mode, and with an OpenSSL before 3.2.
+        algorithm = ec.ECDSA(hashes.SHA256())
+    return b"".join(_format_line(name, key.sign(checksums, algorithm)) for name, key in keys_by_name.items())
 
 
 def list_signers(checksums: bytes, signatures: bytes) -> tuple[str, ...]:

@@ -9,7 +9,7 @@ from typing import Final, NamedTuple, TypeAlias
 
 from bundlegen import __version__
 from bundlegen.errors import ConflictError, Problem, SpecError, StoreError, UsageError
-from bundlegen.plan.defaults import apply_defaults, postpone_defaults, with_kubelet_defaults
+from bundlegen.plan.defaults import apply_defaults, postpone_defaults, with_service_defaults
 from bundlegen.plan.hints import format_unconfirmed_change_hint, make_rebuild_command, make_withdraw_command
 from bundlegen.plan.operations import registry
 from bundlegen.plan.operations.operation import Operation, require_same_cluster
@@ -213,7 +213,7 @@ def _get_explicit_operation(name: str) -> Operation:
 def _make_first_transition(history: History, spec: Cluster, request: Request) -> Transition:
     return Transition(
         number=history.next_number,
-        cluster=with_kubelet_defaults(apply_defaults(spec)),
+        cluster=with_service_defaults(apply_defaults(spec)),
         previous_cluster=None,
         prior_history=History(
             key_offers=history.key_offers,

@@ -30,7 +30,7 @@ def apply_defaults(spec: Cluster) -> Cluster:
 
 def postpone_defaults(spec: Cluster, previous: Cluster) -> Cluster:
     """Return ``spec`` with its defaults, except for those that the cluster does not have in ``previous``."""
-    cluster = with_kubelet_defaults(apply_defaults(spec), previous)
+    cluster = with_service_defaults(apply_defaults(spec), previous)
     if previous.backup is None and not _mentions_backup(spec):
         cluster = cluster.model_copy(update={"backup": None})
     has_schedule = spec.backup is not None and "schedule" in spec.backup.model_fields_set
@@ -42,6 +42,25 @@ def postpone_defaults(spec: Cluster, previous: Cluster) -> Cluster:
     if spec.pki.ca_key_host is None and previous.ca_key_host in {host.name for host in spec.hosts}:
         cluster = with_ca_key_host(cluster, previous.ca_key_host)
     return cluster
+
+
+def with_service_defaults(cluster: Cluster, previous: Cluster | None = None) -> Cluster:
+    """Return ``cluster`` with the defaults that restart a service. With ``previous``, only those that it has."""
+    return with_containerd_defaults(with_kubelet_defaults(cluster, previous), previous)
+
+
+def with_containerd_defaults(cluster: Cluster, previous: Cluster | None = None) -> Cluster:
+    """Return ``cluster`` with the setting that keeps the bundled containerd from loading other files than its own.
+
+    Args:
+        cluster: The specification.
+        previous: The cluster before the change, which must already have the setting. None brings it in any case.
+    """
+    if cluster.binaries is None or cluster.image_store.load_drop_ins is not None:
+        return cluster
+    if previous is not None and previous.image_store.load_drop_ins is not False:
+        return cluster
+    return cluster.model_copy(update={"containerd": cluster.image_store.model_copy(update={"load_drop_ins": False})})
 
 
 def with_kubelet_defaults(cluster: Cluster, previous: Cluster | None = None) -> Cluster:

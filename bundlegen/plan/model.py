@@ -89,6 +89,11 @@ class Plan(Transition):
         return host if host and host in self.host_plans and host != self.cluster.ca_key_host else ""
 
     @property
+    def has_payload_file(self) -> bool:
+        """Whether the steps can take the shared payload file from the change directory."""
+        return self.request.thin
+
+    @property
     def cert_generations(self) -> Mapping[str, int]:
         """The certificate generation of each host after the change."""
         return self.required_certificates.cert_generations

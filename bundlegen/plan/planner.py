@@ -6,7 +6,7 @@ import dataclasses
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace as replace_fields
 from datetime import datetime
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from bundlegen import layout
 from bundlegen.bundle import allow_list, file_table
@@ -27,7 +27,7 @@ from bundlegen.plan.decision import (
     require_change,
     require_replaceable,
 )
-from bundlegen.plan.defaults import adopt_defaults, apply_defaults, with_kubelet_defaults
+from bundlegen.plan.defaults import adopt_defaults, apply_defaults, with_containerd_defaults, with_kubelet_defaults
 from bundlegen.plan.facts import NO_FACTS, StoreFacts
 from bundlegen.plan.hints import format_unconfirmed_change_hint, format_withdraw_hint
 from bundlegen.plan.host_selection import list_changed_hosts, select_requested_hosts
@@ -41,8 +41,12 @@ from bundlegen.plan.request import DIGEST_PREFIX, merge_with_recorded_request, r
 from bundlegen.plan.revision import choose_restore_revision
 from bundlegen.plan.transition import Transition
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.pause_image import PAUSE_REPOSITORY
 from bundlegen.store.entries import HistoryEntry, Quirk, Request, StoredMember
 from bundlegen.store.history import History
+
+_RUNTIME_FIELDS: Final = (("binaries", "kubelet"), ("binaries", "containerd"), ("binaries", "runc"), PAUSE_REPOSITORY)
+"""The fields whose edit restarts the bundled containerd on every member."""
 
 
 class _Scope(NamedTuple):
@@ -288,6 +292,8 @@ def _add_defaults(
     # Only a new version restarts kubelet anyway.
     if any(difference.path == ("kubernetesVersion",) for difference in transition.differences):
         cluster = with_kubelet_defaults(cluster)
+    if any(difference.path in _RUNTIME_FIELDS for difference in transition.differences):
+        cluster = with_containerd_defaults(cluster)
     if transition.previous_cluster is None or cluster == transition.cluster:
         return decision, scope
     differences = list_host_differences(transition.previous_cluster, cluster)

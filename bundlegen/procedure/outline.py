@@ -66,6 +66,7 @@ class Outline:
     Attributes:
         snapshot: The SHA-256 of the snapshot to restore, if known.
         previous_kubernetes_version: The version before the change. For the first change, it is the same.
+        etcd_repository: The repository of the etcd image.
         previous_etcd_tag: The tag of the etcd image before the change, or empty for the first change.
         hosts: The hosts that have a bundle, in order of execution.
         members_before: The members before the change, including former members that may still be running.
@@ -93,6 +94,7 @@ class Outline:
     kubernetes_version: str
     previous_kubernetes_version: str
     etcd_tag: str
+    etcd_repository: str = ""
     previous_etcd_tag: str
     client_port: int
     peer_port: int
@@ -199,6 +201,7 @@ def outline_record(change: ChangeRecord) -> Outline:
         kubernetes_version=change.kubernetes_version,
         previous_kubernetes_version=old_values.get("kubernetesVersion", change.kubernetes_version),
         etcd_tag=_extract_tag(change.etcd_image),
+        etcd_repository=change.etcd_image.rpartition("/")[0],
         previous_etcd_tag=_extract_tag(change.etcd_image_before),
         client_port=change.ports.client,
         peer_port=change.ports.peer,
@@ -215,7 +218,7 @@ def outline_record(change: ChangeRecord) -> Outline:
         is_signed=change.signed,
         has_host_keys=change.has_host_keys,
         has_plain_keys=not change.sealed and not change.has_host_keys,
-        payload_file=change.payload.file if change.payload else "",
+        payload_file=change.payload.file if change.payload and not change.payload.omitted else "",
         after_snapshot=change.after_snapshot,
         asking_hosts=tuple(host.name for host in change.hosts if host.unlock_code == "needed"),
         ca_key_leaves=change.ca_key_leaves,

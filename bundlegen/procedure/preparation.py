@@ -8,6 +8,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.addresses import API_SERVER_PORT
 from bundlegen.procedure.outline import ANY_PART_NUMBER, BundleHost, Outline
+from bundlegen.procedure.payload import describe_mirror
 from bundlegen.procedure.steps import do_actions, do_at, do_on_hosts, run_bundles
 from bundlegen.record import bundle_commands
 from bundlegen.record.formatting import join_with_and
@@ -68,6 +69,7 @@ def describe_software(change: Outline, host: BundleHost) -> str:
     if host.host_images:
         images = join_with_and([f"`{image.partition('@')[0]}`" for image in host.host_images])
         needs += f" Pull {images} with `sudo ctr -n k8s.io images pull IMAGE` or, for CRI-O, `sudo podman pull IMAGE`."
+        needs += describe_mirror(change, host)
     return needs
 
 

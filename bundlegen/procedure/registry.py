@@ -8,6 +8,7 @@ from typing import Final
 from bundlegen.procedure import move_in, restore, restore_test, rolling
 from bundlegen.procedure.completion import list_cancellation_steps, list_completion_steps, list_opening_steps
 from bundlegen.procedure.outline import Outline, outline_record
+from bundlegen.procedure.payload import ask_for_missing_payload
 from bundlegen.record.procedure import Procedure
 from bundlegen.record.schema import ChangeRecord
 
@@ -29,7 +30,7 @@ def build_procedure(change: Outline) -> Procedure:
     """Return the steps of a change."""
     procedure = move_in.list_move_in_steps(change) if change.moves_in else PROCEDURES[change.operation](change)
     rollback = (*procedure.rollback, *list_cancellation_steps(change))
-    preparation = (*list_opening_steps(change), *procedure.preparation)
+    preparation = (*list_opening_steps(change), *ask_for_missing_payload(change), *procedure.preparation)
     return procedure.model_copy(
         update={"preparation": preparation, "completion": list_completion_steps(change), "rollback": rollback}
     )

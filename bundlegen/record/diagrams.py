@@ -34,6 +34,7 @@ _MAX_NAMED_CONTROL_PLANES: Final = 5
 _METRICS_INTERFACES: Final = {
     "loopback": "the loopback interface only",
     "address": "the loopback interface and the member's address",
+    "everywhere": "all addresses",
 }
 
 # The timeline has labels on the left and the plot on the right.

@@ -184,7 +184,7 @@ def _build_payload_notes(change: ChangeRecord) -> Iterator[Block]:
         hosts = [host for host, host_names in embedded.items() if host_names == names]
         subject = "Every bundle embeds" if len(hosts) == len(embedded) else f"The bundles of {', '.join(hosts)} embed"
         yield Paragraph(f"{subject} {names}.")
-    if change.payload is not None and change.payload.size is not None:
+    if change.payload is not None and change.payload.size is not None and not change.payload.omitted:
         yield Paragraph(
             f"The host bundles are thin. The binaries and images are in `{change.payload.file}` "
             f"({text.format_size(change.payload.size)}, SHA-256 `{change.payload.sha256}`), which contains no secrets."

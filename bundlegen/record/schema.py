@@ -95,6 +95,7 @@ class RecordPayloadFile(RecordModel):
     file: str
     size: int | None = Field(description="null if the workstation has never had all the items at once")
     sha256: Sha256Hex | None
+    omitted: bool = Field(default=False, description="whether the build lacked the downloads, and did not write it")
 
 
 class RecordImage(RecordModel):
@@ -221,7 +222,9 @@ class RecordPorts(RecordModel):
     client: int
     peer: int
     metrics: int
-    metrics_on: Literal["loopback", "address"] = Field("loopback", description="where the metrics port listens")
+    metrics_on: Literal["loopback", "address", "everywhere"] = Field(
+        "loopback", description="where the metrics port listens"
+    )
 
 
 class RecordInstaller(RecordModel):

@@ -37,7 +37,7 @@ def build_connections_table(change: ChangeRecord) -> Table:
         ("API servers", "every member", ports.client, f"client: `apiserver-etcd-client.crt`; {server}"),
         ("Health checks", "every member", ports.client, f"client: `etcd/healthcheck-client.crt`; {server}"),
     ]
-    if ports.metrics_on == "address":
+    if ports.metrics_on != "loopback":
         rows.append(("kubelet probes", "the local member", ports.metrics, "none (plain HTTP)"))
         rows.append(("Monitoring", "every member", ports.metrics, "none (plain HTTP, no authentication)"))
     else:

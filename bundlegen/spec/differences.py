@@ -35,6 +35,7 @@ KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("pki", "ca"), "no effect"),
     (("pki", "caCertificateValidityPeriod"), "no effect"),
     (("pki",), "setting"),
+    (("kubelet", "pauseImageRepository"), "version"),
     (("kubelet",), "setting"),
     (("etcd", "imageRepository"), "version"),
     (("etcd", "imageTag"), "version"),
@@ -52,6 +53,7 @@ KINDS: Final[tuple[tuple[FieldPath, DifferenceKind], ...]] = (
     (("controlPlane",), "setting"),
     (("manifest",), "setting"),
     (("binaries",), "version"),
+    (("containerd", "loadDropIns"), "version"),
     (("containerd",), "fixed"),
     (("profile",), "setting"),
     (("images",), "no effect"),
@@ -127,7 +129,11 @@ def _to_comparable_dict(cluster: Cluster) -> dict[str, Any]:
     """
     tree: dict[str, Any] = cluster.model_dump(mode="json", by_alias=True, exclude_none=True)
     tree["pki"].pop("caKeyHost", None)
-    tree["containerd"] = cluster.image_store.model_dump(mode="json")
+    tree["containerd"] = cluster.image_store.model_dump(mode="json", by_alias=True, exclude_none=True)
+    if cluster.image_store.load_drop_ins:
+        del tree["containerd"]["loadDropIns"]
+    if cluster.kubelet.pause_image_repository == cluster.kubernetes.default_repository:
+        del tree["kubelet"]["pauseImageRepository"]
     for section in ("health", "maintenance"):
         if tree.get(section) == {}:
             del tree[section]

@@ -38,7 +38,9 @@ def translate_flag(name: str, value: str) -> dict[tuple[str, str], str | int]:
     if name not in _PORT_FIELDS or "" in hosts:
         return {}
     fields: dict[tuple[str, str], str | int] = {}
-    if name == "listen-metrics-urls":
+    if name == "listen-metrics-urls" and hosts & _WILDCARD_HOSTS:
+        fields["etcd", "metricsOn"] = "everywhere"
+    elif name == "listen-metrics-urls":
         fields["etcd", "metricsOn"] = "loopback" if hosts <= LOOPBACK_HOSTS else "address"
     elif name == "listen-client-urls" and hosts & _WILDCARD_HOSTS:
         fields["etcd", "listenOn"] = "everywhere"

@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from itertools import product
+from posixpath import normpath
 from typing import Any, Final, TypeVar
 
 from bundlegen import layout
@@ -41,6 +43,11 @@ class KubeadmSource:
         sans: The names and addresses in the certificates of the member that the file is for.
         node: The name and the address of the machine that the file is for, as far as it has them.
         control_plane: The ``controlPlane`` section without its hosts, or None if the file is that of an etcd host.
+        environment_flags: The flags that the member gets from ``ETCD_`` variables.
+        unjoined_flags: The names of the flags that a manifest does not write as ``--name=value`` or ``--name``.
+        image: The image in a manifest.
+        host_paths: The host directory that a manifest mounts at each path of the container.
+        certificates_dir: The ``certificatesDir`` of a kubeadm configuration.
     """
 
     unread: dict[str, dict[str, Any]]
@@ -52,6 +59,27 @@ class KubeadmSource:
     sans: list[str] = field(default_factory=list)
     node: dict[str, str] = field(default_factory=dict)
     control_plane: dict[str, Any] | None = None
+    environment_flags: dict[str, str] = field(default_factory=dict)
+    unjoined_flags: list[str] = field(default_factory=list)
+    image: str = ""
+    host_paths: dict[str, str] = field(default_factory=dict)
+    certificates_dir: str = ""
+
+    @property
+    def is_manifest(self) -> bool:
+        """Whether the file is a Pod manifest, which has every flag."""
+        return _CLUSTER not in self.unread
+
+    @property
+    def peer_urls(self) -> dict[str, list[str]]:
+        """The URLs of each member of ``initial-cluster``, by name."""
+        urls: dict[str, list[str]] = {}
+        for name, _, url in (
+            entry.strip().partition("=") for entry in self.flags.get("initial-cluster", "").split(",")
+        ):
+            if name:
+                urls.setdefault(name, []).append(url)
+        return urls
 
 
 def read_source(documents: dict[str, dict[str, Any]]) -> KubeadmSource | None:
@@ -125,12 +153,18 @@ def _read_configuration(source: KubeadmSource) -> None:
         passed = {name: cluster[name] for name in PASSED_FIELDS if cluster.get(name)}
         section = {"endpoint": _take(cluster, "controlPlaneEndpoint", str), "clusterConfiguration": passed}
         source.control_plane = {name: value for name, value in section.items() if value}
+    source.certificates_dir = str(cluster.get("certificatesDir") or "")
+    match cluster:
+        case {"etcd": {"local": {"extraEnvs": variables}}}:
+            source.environment_flags = _read_environment_flags(variables)
     socket, repository = _take(init, "nodeRegistration.criSocket", str), _take(cluster, "imageRepository", str)
+    etcd_repository = _take(cluster, "etcd.local.imageRepository", str)
     source.fields = {
         **{("pki", name): _take(cluster, name, str) for name in _PKI_FIELDS},
         ("kubelet", "containerRuntimeEndpoint"): f"unix://{socket}" if socket.startswith("/") else socket,
         ("kubelet", "cgroupDriver"): _take(source.unread, "KubeletConfiguration.cgroupDriver", str),
-        ("etcd", "imageRepository"): _take(cluster, "etcd.local.imageRepository", str) or repository,
+        ("kubelet", "pauseImageRepository"): repository if etcd_repository not in ("", repository) else "",
+        ("etcd", "imageRepository"): etcd_repository or repository,
         ("etcd", "imageTag"): _take(cluster, "etcd.local.imageTag", str),
         ("etcd", "dataDir"): _take(cluster, "etcd.local.dataDir", str),
     }
@@ -151,6 +185,30 @@ def _find_etcd_container(documents: dict[str, dict[str, Any]]) -> dict[str, Any]
     return None
 
 
+def _list_items(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else []
+
+
+def _read_environment_flags(variables: Any) -> dict[str, str]:
+    """Return the flags that etcd takes from a container's variables. These stay in the document."""
+    flags = {}
+    for variable in _list_items(variables):
+        match variable:
+            case {"name": str(name)} if name.startswith("ETCD_") and name != "ETCD_UNSUPPORTED_ARCH":
+                if value := variable.get("value") or variable.get("valueFrom"):
+                    flags[name.removeprefix("ETCD_").lower().replace("_", "-")] = str(value)
+    return flags
+
+
+def _list_host_paths(container: dict[str, Any], volumes: Any) -> Iterator[tuple[str, str]]:
+    """Yield each path that is mounted in ``container``, with the host directory that it shows."""
+    for pair in product(_list_items(container.get("volumeMounts")), _list_items(volumes)):
+        match pair:
+            case {"name": name, "mountPath": str(target)} as mount, {"hostPath": {"path": str(path)}} as volume:
+                if volume.get("name") == name:
+                    yield normpath(target), normpath(f"{path}/{mount.get('subPath') or ''}")
+
+
 def _read_container(source: KubeadmSource, container: dict[str, Any]) -> None:
     # The API server adds the status to a running Pod.
     _take(source.unread, "Pod.status", dict)
@@ -160,10 +218,16 @@ def _read_container(source: KubeadmSource, container: dict[str, Any]) -> None:
             name, has_value, value = word.lstrip("-").partition("=")
             source.flags[name] = value if has_value else "true"
             open_flag = "" if has_value else name
+            if not word.startswith("--"):
+                source.unjoined_flags.append(name)
         elif open_flag:
+            source.unjoined_flags.append(open_flag)
             source.flags[open_flag], open_flag = word, ""
         else:
             container["args"] = word
+    source.environment_flags = _read_environment_flags(container.get("env"))
+    source.host_paths = dict(_list_host_paths(container, source.unread["Pod"]["spec"].get("volumes")))
+    source.image = str(container.get("image", ""))
     # The image stays in the document, so that a name or a digest that the fields cannot express is reported.
-    repository, _, name_and_tag = str(container.get("image", "")).partition("@")[0].rpartition("/")
+    repository, _, name_and_tag = source.image.partition("@")[0].rpartition("/")
     source.fields = {("etcd", "imageRepository"): repository, ("etcd", "imageTag"): name_and_tag.partition(":")[2]}

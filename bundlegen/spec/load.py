@@ -20,6 +20,7 @@ from bundlegen.spec.etcd_version import with_etcd_tag
 from bundlegen.spec.finding import FieldPath, SpecFinding
 from bundlegen.spec.flag_fields import EXTRA_ARGS
 from bundlegen.spec.model import Cluster
+from bundlegen.spec.pause_image import may_take_pause_from_mirror, with_mirrored_pause
 from bundlegen.spec.spec_file import INIT_HINT, make_file_error, read_spec_text
 from bundlegen.spec.validate import validate_spec
 from bundlegen.spec.yaml_tree import YamlParseError, YamlTree, parse_yaml
@@ -71,8 +72,8 @@ def load_spec(
     Args:
         path: The specification file.
         with_images: Whether to find and check the image archives and the binaries.
-        recorded: Looks up the cluster's history, which determines the etcd version if none is named. A rule violation
-            is only a warning if the cluster already uses the value.
+        recorded: Looks up the cluster's history, which determines the etcd version and the pause image if none is
+            named. A rule violation is only a warning if the cluster already uses the value.
         is_adoption: Whether the cluster is being adopted. It then keeps kubeadm's etcd version if none is named.
         may_be_running: Whether the cluster may exist without a history. It then already uses its etcd flags.
         tolerates_violations: Whether to assume that the cluster already uses every value.
@@ -133,6 +134,10 @@ def load_spec(
     deferred = {*binary_problems, *image_problems} if defer_download_problems else set()
     if not deferred.issuperset(errors):
         raise SpecError(problems)
+    if may_take_pause_from_mirror(cluster):
+        # A command that needs the store reports a damaged one later.
+        with suppress(BundlegenError, OSError):
+            cluster = with_mirrored_pause(cluster, recorded(cluster))
     warnings = (*tree.anchor_warnings, *result.warnings, *tolerated)
     return LoadedSpec(cluster, tuple(_locate_findings(warnings, tree, path)), path, images, tree, problems)
 

@@ -179,6 +179,11 @@ class Kubelet(SpecSection):
         description="Path of the kubelet configuration file on the hosts. "
         f"`profile: cis` changes the default to {PROFILE_KUBELET_CONFIG}.",
     )
+    pause_image_repository: ImageRepository | None = Field(
+        default=None,
+        description="Repository of the members' pause image, to which /pause is appended. Default: for a new cluster, "
+        "etcd.imageRepository, if that is a mirror. A cluster that has kubeadm's default keeps it.",
+    )
     extra_config: JsonTree = Field(
         default_factory=dict, description="Additional KubeletConfiguration fields to merge into the configuration file."
     )
@@ -218,8 +223,8 @@ class Etcd(SpecSection):
 
     image_repository: ImageRepository | None = Field(
         default=None,
-        description="Repository of the etcd image, to which /etcd is appended. "
-        "Default: kubeadm's default for kubernetesVersion.",
+        description="Repository of the etcd image, to which /etcd is appended. It also serves as the mirror for the "
+        "other images. Default: kubeadm's default for kubernetesVersion.",
     )
     image_tag: ImageTag | None = Field(
         default=None,
@@ -238,10 +243,10 @@ class Etcd(SpecSection):
         "(`loopback-too`), or on all addresses (`everywhere`). To adopt an etcd, match its "
         "listen-client-urls, as `bundlegen init --from` does.",
     )
-    metrics_on: Literal["loopback", "address"] = Field(
+    metrics_on: Literal["loopback", "address", "everywhere"] = Field(
         default="loopback",
-        description="Where etcd serves metrics: on loopback only (`loopback`), or also on the host's `address`, "
-        "without TLS.",
+        description="Where etcd serves metrics: on loopback only (`loopback`), also on the host's `address`, "
+        "or on all addresses (`everywhere`), without TLS.",
     )
     extra_args: dict[FlagName, FlagValue] = Field(
         default_factory=dict,

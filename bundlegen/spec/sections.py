@@ -211,12 +211,17 @@ class Binaries(SpecSection):
 
 
 class Containerd(SpecSection):
-    """The image store of the containerd that the `binaries` section installs."""
+    """The settings of the containerd that the `binaries` section installs."""
 
     root: HostPath = Field(default="/var/lib/containerd", description="containerd's root directory on the hosts.")
     snapshotter: Literal["overlayfs", "native"] = Field(
         default="overlayfs",
         description="How images are unpacked. `native` copies each layer, and works on file systems without overlayfs.",
+    )
+    load_drop_ins: bool | None = Field(
+        default=None,
+        description="Whether containerd may also load /etc/containerd/conf.d/*.toml, which the checks on a host do not "
+        "read. Default: false, for an existing cluster from the next upgrade that restarts containerd.",
     )
 
 

@@ -115,13 +115,68 @@ def test_every_edit_of_a_manifest_is_carried_over_or_named(tmp_path):
     container["resources"]["requests"]["cpu"] = "2"
     cluster, dropped, assumed = convert(tmp_path, yaml.safe_dump(pod))
     assert cluster.etcd.extra_args == {"quota-backend-bytes": "8589934592", "max-wals": "7"}
-    assert (cluster.etcd.metrics_on, cluster.etcd.image_tag) == ("address", "3.5.21-0")
+    assert (cluster.etcd.metrics_on, cluster.etcd.image_tag) == ("everywhere", "3.5.21-0")
     assert dropped >= {
-        *("etcd.extraArgs.wal-dir", "etcd.extraArgs.no-such-flag", "--cert-file", "--listen-metrics-urls"),
+        *("etcd.extraArgs.wal-dir", "etcd.extraArgs.no-such-flag", "--cert-file"),
         *("Pod.spec.containers.etcd.env.PASSWORD.value", "Pod.spec.containers.etcd.resources.requests.cpu"),
     }
     assert cluster.kubernetes_version in assumed
     assert "hunter2" not in (tmp_path / "cluster.yaml").read_text()
+
+
+def list_preconditions(result):
+    assert result.returncode == 0, result.stderr
+    return result.stderr.partition("before an adoption")[2]
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "words", "edits"),
+    [
+        ("infra", "Infra", (), ["set --name=infra1", 'on "Infra0", set --name=infra0']),
+        ("infra2", "other", ("infra0=10.0.0.6", "infra1=10.0.0.7", "infra2=10.0.0.8"), ["set --name=infra2"]),
+        ("10.0.0.8:2380", "10.0.0.8:7001", (), ["member update ID --peer-urls=https://10.0.0.8:2380"]),
+        ("etcd:\n", "certificatesDir: /ssl\netcd:\n", (), ["set --cert-file=/etc/kubernetes/pki/etcd/server.crt"]),
+        ("  local:\n", "  local:\n    dataDir: /tmp/etcd\n", (), ["set --data-dir=/var/lib/etcd; first stop etcd"]),
+        ("  local:\n", "  local:\n    extraEnvs: [{name: ETCD_CORS, value: x}]\n", (), ["variable ETCD_CORS"]),
+    ],
+)
+def test_difference_that_no_field_expresses_is_listed_with_its_restart(tmp_path, old, new, words, edits):
+    assert list_preconditions(run_init(tmp_path, GUIDE, *words)) == ""
+    text = list_preconditions(run_init(tmp_path, GUIDE.replace(old, new), *words))
+    assert all(edit in text for edit in ("restarts etcd", *edits)), text
+    assert edits[0] in (tmp_path / "cluster.yaml").read_text()
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "edit"),
+    [
+        ("path: /data/etcd", "path: /srv/etcd", "mount /data/etcd from the same path"),
+        (
+            "etcd:3.5.21-0",
+            f"etcd:3.5.21-0@sha256:{'0' * 64}",
+            "use the image mirror.example.net:5000/k8s/etcd:3.5.21-0",
+        ),
+    ],
+)
+def test_other_mount_or_image_is_listed_before_an_adoption(tmp_path, old, new, edit):
+    text, version = yaml.safe_dump(make_pod()), ("--kubernetes-version", "1.31.4")
+    assert list_preconditions(run_init(tmp_path, text, *version)) == ""
+    assert edit in list_preconditions(run_init(tmp_path, text.replace(old, new), *version))
+
+
+@pytest.mark.parametrize("text", [GUIDE, EXTERNAL])
+def test_adoption_is_not_offered_for_other_machines(tmp_path, text):
+    (tmp_path / "old.yaml").write_text(text)
+    output = run_cli_in_process(tmp_path, "init", "--from", "old.yaml", "--file", "new.yaml", "infra1=10.0.1.7").stderr
+    assert ("bundlegen restore" in output, "bundlegen adopt" in output, "restart" in output) == (True, False, False)
+
+
+def test_pause_image_comes_from_the_general_repository_and_not_from_that_of_etcd(tmp_path):
+    text = GUIDE.replace(
+        "etcd:\n  local:\n", "imageRepository: a.example\netcd:\n  local:\n    imageRepository: b.example\n"
+    )
+    cluster = convert(tmp_path, text)[0]
+    assert (cluster.kubelet.pause_image_repository, cluster.etcd.image_repository) == ("a.example", "b.example")
 
 
 def test_control_planes_configuration_gives_the_members_and_the_control_plane(tmp_path):
@@ -266,7 +321,7 @@ def test_extra_args_as_a_list_mean_the_same_as_the_mapping():
 @pytest.mark.parametrize(
     ("flags", "answer"),
     [
-        ({"listen-metrics-urls": "http://0.0.0.0:9"}, "etcd.metricsOn: address and ports.metrics: 9"),
+        ({"listen-metrics-urls": "http://0.0.0.0:9"}, "etcd.metricsOn: everywhere and ports.metrics: 9"),
         ({"listen-client-urls": "https://[::]:2379"}, "etcd.listenOn: everywhere"),
         ({"listen-peer-urls": "https://10.0.0.6:7001"}, "ports.peer: 7001"),
         ([{"name": "data-dir", "value": "/data"}], "etcd.dataDir: /data"),

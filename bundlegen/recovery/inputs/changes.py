@@ -9,7 +9,7 @@ from functools import partial
 
 from bundlegen.pki.catalog import KeySet
 from bundlegen.plan.decision import decide_rebuild
-from bundlegen.plan.defaults import apply_defaults, postpone_defaults, with_kubelet_defaults
+from bundlegen.plan.defaults import apply_defaults, postpone_defaults, with_service_defaults
 from bundlegen.plan.operations.operation import is_member_identity
 from bundlegen.plan.recorded_spec import list_host_differences
 from bundlegen.plan.transition import Transition
@@ -68,7 +68,7 @@ def _drop_new_defaults(transition: Transition, spec: Cluster) -> Iterable[SpecDi
     previous = transition.previous_cluster
     if previous is None:
         return transition.differences
-    complete = with_kubelet_defaults(apply_defaults(spec))
+    complete = with_service_defaults(apply_defaults(spec))
     defaults = {edit.path for edit in list_host_differences(postpone_defaults(spec, previous), complete)}
     return [edit for edit in transition.differences if edit.path not in defaults]
 

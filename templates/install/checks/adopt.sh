@@ -86,7 +86,8 @@ store_normalized_flag() {
     name=${name#experimental-}
   fi
   if [[ ${name} == listen-*-urls ]]; then
-    # The order of the URLs does not matter.
+    # The order of the URLs does not matter, and Go listens on both IP families for either wildcard address.
+    value=${value//'[::]'/0.0.0.0}
     value=$(printf '%s\n' "${value//,/$'\n'}" | LC_ALL=C sort)
     value=${value//$'\n'/,}
   fi
@@ -131,7 +132,7 @@ compare_etcd_flags() {
       continue
     fi
     # A member that listens on all addresses is also reachable at the specified one.
-    if [[ ${name} == listen-peer-urls && ${running} == https://@(0.0.0.0|'[::]'):"${CONF[PEER_PORT]}" ]]; then
+    if [[ ${name} == listen-peer-urls && ${running} == "https://0.0.0.0:${CONF[PEER_PORT]}" ]]; then
       continue
     fi
     if [[ ${name} == listen-client-urls ]]; then

@@ -16,7 +16,7 @@ check_ports() {
     "127.0.0.1 ${kubelet_port}"
     "127.0.0.1 ${healthz_port}"
   )
-  if [[ ${CONF[METRICS_ON]} == address ]]; then
+  if [[ ${CONF[METRICS_ON]} != loopback ]]; then
     endpoints+=("${CONF[ADDRESS]} ${CONF[METRICS_PORT]}")
   fi
   read_sockets
