@@ -29,6 +29,7 @@ from tests.e2e.rig import images, machine
 from tests.e2e.rig.cgroups import cgroups_are_v2
 from tests.e2e.rig.session import Session, at_once
 from tests.e2e.rig.writer import keys_of
+from tests.support.builds import read_host_bundle
 from tests.support.e2e.bare_hosts import BINARY_DIR, boot_bare_hosts
 from tests.support.e2e.clusters import USB_DIR, BuiltCluster
 from tests.support.e2e.restore import copy_snapshot_to_hosts, take_snapshot
@@ -114,9 +115,13 @@ class ClusterLife:
         self._fields, self._previous_fields = fields, previous_fields
         self._directory, self._session = directory, session
         self.versions = self.previous_versions = ""
+        self._pause_field: dict[str, str] = {}
 
     def build(self) -> None:
         self._build(self._fields)
+        # The upgraded cluster would keep the previous name of the pause image, which the downloads may not have.
+        pause_image = read_host_bundle(self._cluster.change_dir).conf["PAUSE_IMAGE"]
+        self._pause_field = {"pauseImageRepository": pause_image.rpartition("/")[0]}
 
     def create(self) -> None:
         self._start()
@@ -163,14 +168,16 @@ class ClusterLife:
         self._directory /= "upgrade"
         self._directory.mkdir()
         previous = self._previous_fields or use_debians_etcd(self._fields, self._directory)
+        # An upgrade cannot add a setting of kubelet, so the previous cluster gets it.
+        needs_cgroup_v1 = int(self._fields["kubernetesVersion"].split(".")[1]) >= 35 and not cgroups_are_v2()
+        kubelet = {"extraConfig": {"failCgroupV1": False}} if needs_cgroup_v1 else {}
+        previous = previous | {"kubelet": kubelet}
         self._build(previous | {name: self._fields[name] for name in ("manifest", "profile") if name in self._fields})
         self._start()
         self.previous_versions = self._describe_versions()
         # Without a tag, an existing cluster would keep its etcd, instead of getting that of a new cluster.
         etcd = {"imageTag": get_default_version("etcd")} | self._fields["etcd"]
-        self._cluster.edit(**self._fields | {"etcd": etcd})
-        if int(self._fields["kubernetesVersion"].split(".")[1]) >= 35 and not cgroups_are_v2():
-            self._cluster.edit(kubelet={"extraConfig": {"failCgroupV1": False}})
+        self._cluster.edit(**self._fields | {"etcd": etcd, "kubelet": kubelet | self._pause_field})
         self._upgrade = self._cluster.build_next()
         with self.running.background_writer() as writer:
             for name in self.running.hosts_leader_last():
