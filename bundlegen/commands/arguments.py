@@ -81,6 +81,9 @@ class Arguments(NamedTuple):
     replace: bool = False
     new: bool = False
     ca_passphrase_file: Path | None = None
+    passphrase_file: Path | None = None
+    restore: Path | None = None
+    check: str = ""
     encrypt_ca_key: bool = False
     sign_key: Path | None = None
     allow_unsigned: bool = False
@@ -119,6 +122,7 @@ _OPERAND_FIELDS: Final = {
     "REPORT": ("reports", Path),
     "BUNDLE": ("bundle", Path),
     "DIR": ("directory", Path),
+    "FILE": ("file", Path),
     "OLD": ("old_path", Path),
     "NEW": ("new_path", Path),
     "CHANGE": ("change_dir", Path),

@@ -337,6 +337,16 @@ COMMAND_DEFINITIONS: Final = {
             operand_help=(("CLUSTER", "a specification, or a cluster's name (default: all clusters)"),),
         ),
         CommandDefinition(
+            "backup",
+            "[SPEC] [FILE]",
+            "write an encrypted backup of the store, or restore one",
+            "Writes the store, the specification, and its allowed signers and external CA to FILE, encrypted and "
+            "authenticated under a passphrase. Checks that the file opens, and names what it leaves out. Replaces "
+            "only an earlier backup of the same store, whose passphrase it keeps. With --restore, writes these files "
+            "into the working directory, and overwrites nothing. To save the data of etcd, see bundlegen help backups.",
+            ("--restore", "--check", "--pki", "--passphrase-file", "--quiet", "--verbose"),
+        ),
+        CommandDefinition(
             "packer",
             "[SPEC]",
             "write Packer templates that bake base.run into golden images",
@@ -371,7 +381,7 @@ COMMAND_DEFINITIONS: Final = {
 COMMAND_GROUPS: Final = {
     "Create a cluster": ("init", "downloads", "build"),
     "Change it (edit the specification, then build again)": ("plan", "withdraw", "reconcile"),
-    "Maintain it": ("status", "renew", "rotate-ca"),
+    "Maintain it": ("status", "backup", "renew", "rotate-ca"),
     "Recover it": ("diagnose", "report", "replace", "restore"),
     "Take over an existing cluster (restore can also move one in)": ("adopt",),
     "Deliver binaries and images": ("packer", "payload", "images"),

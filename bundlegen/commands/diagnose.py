@@ -21,7 +21,6 @@ from bundlegen.snapshot.validation import check_snapshot_file
 from bundlegen.spec.finding import did_you_mean
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.signers import explain_unusable_signer
-from bundlegen.spec.spec_file import find_allowed_signers_file
 from bundlegen.status.recovery_site import load_site
 from bundlegen.store.passphrases import use_passphrases
 from bundlegen.store.store import load_recorded_specs
@@ -86,7 +85,6 @@ def _load_site(arguments: Arguments) -> Site:
     paths = arguments.reports or _find_default_reports(site)
     return replace(
         site,
-        signers_file=find_allowed_signers_file(site.spec),
         report_paths=paths,
         enrollment_files=tuple(report_files.find_enrollment_files(paths, site.cluster.name, site.history)),
         snapshot=snapshot,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Collection, Iterator
 from itertools import groupby
-from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
@@ -19,14 +18,12 @@ from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.visit import (
     CHECKSUM_NOTE,
     format_approval_check,
-    format_backup_command,
     format_snapshot_deletion,
     format_step_visit,
     name_drive_directory,
 )
-from bundlegen.spec.spec_file import find_allowed_signers_file
 from bundlegen.steps import OperatorStep, format_step
-from bundlegen.system.invocation import SPEC, Command, get_invocation, quote_path
+from bundlegen.system.invocation import SPEC, Command, format_backup_command, quote_path
 from bundlegen.system.prose import Remark
 
 _KINDS_OF_AN_INSTALL: Final = ("prepare-hosts", "join-parts", "trust-signers", "write-verifier", "bundle")
@@ -97,7 +94,7 @@ def _format_actions(step: Step, result: BuildResult, drive: str, snapshot: str |
     elif step.kind == "import-receipts":
         yield f"{Command('reconcile', SPEC, drive)}"
     elif step.kind == "back-up-store":
-        yield _format_backup_command(result)
+        yield format_backup_command(result.record.cluster)
         yield from _list_first_change_advice(result)
     elif step.place != "workstation":
         yield from _format_host_commands(step, result)
@@ -109,13 +106,6 @@ def make_codes_command(result: BuildResult) -> Command:
     """Return the command that shows the unlock codes of a change. Those of a new change are the current ones."""
     selection = () if result.plan.outcome.may_issue else ("--change", result.record.change)
     return Command("unlock-codes", result.record.cluster, *selection)
-
-
-def _format_backup_command(result: BuildResult) -> str:
-    invocation, record = get_invocation(), result.record
-    spec = invocation.spec or Path(SPEC)
-    files = (spec, find_allowed_signers_file(spec), invocation.pki / record.cluster)
-    return format_backup_command(record.cluster, record.change, files)
 
 
 def _list_first_change_advice(result: BuildResult) -> Iterator[str]:

@@ -40,6 +40,8 @@ def resolve_operands(values: Mapping[str, Any], command: str) -> dict[str, Any]:
     # Without an operand, status lists every cluster.
     if not names or names[0] in list_required_operands(definition) or command in ("status", "schema", "init"):
         return dict(values)
+    if command == "backup":
+        return _resolve_backup_operands(values)
     first, *others = names
     words = [word for name in names for word in _list_words(values.get(name))]
     if not words or (others and os.path.lexists(DEFAULT_SPEC) and _omits_first_operand(words, others[0])):
@@ -56,6 +58,14 @@ def resolve_operands(values: Mapping[str, Any], command: str) -> dict[str, Any]:
     if "OPERATION" in others and operands["HOST"]:
         operands["OPERATION"] = operands["HOST"].pop(0)
     return {**values, **operands}
+
+
+def _resolve_backup_operands(values: Mapping[str, Any]) -> dict[str, Any]:
+    """Take a single word for the backup, unless it is named like a specification. Only writing needs the latter."""
+    word = values["SPEC"]
+    if values["FILE"] or values["--restore"] or values["--check"] or (word and _SPEC_SUFFIX.search(word)):
+        return dict(values)
+    return {**values, "SPEC": _require_default_spec("backup", "SPEC"), "FILE": word}
 
 
 def _list_words(value: str | Sequence[str] | None) -> Sequence[str]:

@@ -51,6 +51,7 @@ OPERANDS: Final = {
     "BUNDLE": "a bundle, such as infra0.run",
     "PATH": "a bundle, a change directory, its ZIP file or a specification (default: cluster.yaml)",
     "DIR": "a directory",
+    "FILE": "the backup to write",
     "OLD": "the earlier bundle, change directory, ZIP file or snapshot",
     "NEW": "the later bundle, change directory, ZIP file or snapshot",
     "CLUSTER": "a specification, or a cluster's name (default: cluster.yaml)",
@@ -122,6 +123,14 @@ OPTIONS: Final = {
             "read the CA key's passphrase from FILE",
             variable="BUNDLEGEN_CA_PASSPHRASE_FILE",
         ),
+        Option(
+            "--passphrase-file",
+            "FILE",
+            "read the backup's passphrase from FILE",
+            variable="BUNDLEGEN_BACKUP_PASSPHRASE_FILE",
+        ),
+        Option("--restore", "FILE", "restore this backup instead of writing one"),
+        Option("--check", "CLUSTER", "only exit with status 6 if this cluster's store has no current backup"),
         Option("--encrypt-ca-key", "", "encrypt the key of a new CA with a passphrase"),
         Option(
             "--sign-key",

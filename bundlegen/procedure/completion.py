@@ -9,7 +9,7 @@ from bundlegen.procedure.outline import Outline
 from bundlegen.procedure.steps import do_at
 from bundlegen.record.procedure import Step
 
-BACKUP_DESCRIPTION: Final = "Back up the store to another machine, with any downloads and external CA."
+BACKUP_DESCRIPTION: Final = "Back up the store, and copy the file to another machine."
 SNAPSHOT_DELETION_DESCRIPTION: Final = "Delete the snapshot from the drive, because it contains all Secrets."
 _WITHDRAWAL_CONDITIONS: Final = {"remove": "Do this only if no member has been removed. Otherwise, finish the change."}
 

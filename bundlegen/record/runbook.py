@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from itertools import count
-from pathlib import Path
 
 from bundlegen.record import bundle_commands, visit
 from bundlegen.record.blocks import (
@@ -22,7 +21,7 @@ from bundlegen.record.formatting import join_with_and
 from bundlegen.record.narrative import Narrative
 from bundlegen.record.procedure import PLACE_NAMES, Step
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
+from bundlegen.system.invocation import DEFAULT_OUTPUT
 
 
 def build_sections(change: ChangeRecord, narrative: Narrative) -> Iterator[DocumentSection]:
@@ -134,9 +133,6 @@ def _list_workstation_instructions(change: ChangeRecord, drive: str) -> dict[str
     """Return the text for each kind of step whose command depends on the workstation. It assumes the default paths."""
     # No history records a restore test.
     selection = "" if change.restore_test_of else f" --change {change.change}"
-    backup = visit.format_backup_command(
-        change.cluster, change.change, (Path("cluster.yaml"), Path(DEFAULT_PKI, change.cluster))
-    )
     return {
         "copy-files": f"{visit.DRIVE_NOTE} On the workstation, run: "
         f"`cp -rT {DEFAULT_OUTPUT}/{change.cluster}/{change.change} {drive}`",
@@ -146,8 +142,7 @@ def _list_workstation_instructions(change: ChangeRecord, drive: str) -> dict[str
         "import-receipts": f"On the workstation, run: `bundlegen reconcile cluster.yaml {drive}`",
         "withdraw": f"On the workstation, run: `bundlegen withdraw cluster.yaml --change {change.change}`",
         "delete-test": f"On the workstation, run: `rm -r {DEFAULT_OUTPUT}/{change.cluster}/{change.change} {drive}`",
-        "back-up-store": "The store contains the CA key. Add any allowed signers file, and see "
-        f"`bundlegen help backups`. On the workstation, run: `{backup}`",
+        "back-up-store": f"On the workstation, run: `bundlegen backup cluster.yaml ~/{change.cluster}.backup`",
     }
 
 

@@ -8,8 +8,6 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable
-from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
@@ -24,7 +22,6 @@ from bundlegen.record.procedure import Step
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.record.step_kinds import STEP_KINDS
 from bundlegen.store.entries import HistoryEntry
-from bundlegen.system.invocation import quote_path
 
 MOUNT_POINT: Final = "/mnt/usb"
 DRIVE_NOTE: Final = f"Replace {MOUNT_POINT} with the drive's mount point or, with scp, a directory."
@@ -54,20 +51,6 @@ def format_approval_check(directory: str) -> str:
     """Return the command that compares a directory with the checksum that the operator puts in place of APPROVED."""
     check = f"sha256sum -c --quiet --ignore-missing {layout.CHECKSUMS_FILE}"
     return f"(cd {directory} && {check} && sha256sum {layout.CHECKSUMS_FILE} | grep APPROVED)"
-
-
-def format_backup_command(cluster: str, change: str, paths: Iterable[Path | None], *, asks: bool = True) -> str:
-    """Return the command that archives ``paths``, outside the working directory, which may be a Git repository.
-
-    It asks for a passphrase, and encrypts the archive. A program cannot answer, so it needs ``asks=False``.
-    """
-    words = " ".join(quote_path(path) for path in paths if path is not None)
-    archive = f"~/{cluster}-{change}-backup.tar.gz"
-    if not asks:
-        return f"(umask 077; tar -czf {archive} {words})"
-    # If tar fails, openssl still succeeds, and that must not replace an earlier backup.
-    encrypt = 'openssl aes-256-cbc -pbkdf2 -iter 600000 -out "$f.new" && mv "$f.new" "$f"'
-    return f"(umask 077; set -o pipefail; f={archive}.enc; tar -czf - {words} | {encrypt})"
 
 
 def format_visit(command: str, directory: str = "", *, writes_back: bool = False, checksum: str = "") -> str:

@@ -22,7 +22,6 @@ from bundlegen.system.files import get_path_variable
 
 OPTION: Final = "--ca-passphrase-file"
 VARIABLE: Final = "BUNDLEGEN_CA_PASSPHRASE_FILE"
-FILE_HINT: Final = f"put the passphrase in a file with mode 0600 and add {OPTION} FILE"
 _MAX_FILE_SIZE: Final = 1 << 16
 _QUOTES: Final = "\"'`\u2018\u2019\u201c\u201d"
 _NON_SECRETS: Final = (
@@ -38,6 +37,23 @@ _NON_SECRETS: Final = (
 """Patterns of lines that tools or conventions produce, and that anyone could therefore guess."""
 _LABEL: Final = re.compile(r"[\w -]*pass(phrase|word)\w*\s*(=|:\s)\s*(?=\S)", re.IGNORECASE)
 _TITLE: Final = re.compile(r"^(#|//|;)|\bpass(phrase|word) (for|of)\b|:$", re.IGNORECASE)
+
+
+class PassphraseKind(NamedTuple):
+    """What a passphrase protects, and the option and the environment variable that name its file."""
+
+    subject: str
+    option: str
+    variable: str
+
+    @property
+    def file_hint(self) -> str:
+        """The remedy if there is no passphrase."""
+        return f"put the passphrase in a file with mode 0600 and add {self.option} FILE"
+
+
+CA_PASSPHRASE: Final = PassphraseKind("the CA key", OPTION, VARIABLE)
+BACKUP_PASSPHRASE: Final = PassphraseKind("the backup", "--passphrase-file", "BUNDLEGEN_BACKUP_PASSPHRASE_FILE")
 
 
 class PassphraseLine(NamedTuple):
@@ -63,28 +79,30 @@ class PassphraseLine(NamedTuple):
         return tuple(filter(None, dict.fromkeys((self.content, *map(str.encode, forms)))))
 
 
-def is_from_environment(path: Path) -> bool:
+def is_from_environment(path: Path, kind: PassphraseKind = CA_PASSPHRASE) -> bool:
     """Return whether the environment names this passphrase file."""
-    return path == Path(get_path_variable(VARIABLE))
+    return path == Path(get_path_variable(kind.variable))
 
 
-def read_passphrase_file(path: Path) -> list[PassphraseLine]:
+def read_passphrase_file(path: Path, kind: PassphraseKind = CA_PASSPHRASE) -> list[PassphraseLine]:
     """Return the nonempty lines of a passphrase file.
 
     Raises:
         UsageError: The file is unreadable, empty or not text.
         StoreError: Other users can read the file.
     """
-    source = VARIABLE if is_from_environment(path) else OPTION
+    source = kind.variable if is_from_environment(path, kind) else kind.option
     try:
         with path.open("rb") as stream:
             status = os.fstat(stream.fileno())
             content = stream.read(_MAX_FILE_SIZE + 1)
     except OSError as error:
         # The value is not repeated, in case the user passed the passphrase itself.
-        raise UsageError(f"{source}: cannot read the file: {str(error.strerror).lower()}", hint=FILE_HINT) from None
+        raise UsageError(
+            f"{source}: cannot read the file: {str(error.strerror).lower()}", hint=kind.file_hint
+        ) from None
     if stat.S_ISREG(status.st_mode):
-        alternative = f"pass it through a pipe in Bash: {OPTION} <(cat {shlex.quote(str(path))})"
+        alternative = f"pass it through a pipe in Bash: {kind.option} <(cat {shlex.quote(str(path))})"
         require_private_secret(path, status, stat.S_IROTH, alternative)
     is_too_long = len(content) > _MAX_FILE_SIZE
     # Windows PowerShell writes UTF-16. Random bytes can start with the same mark, but have no NUL if they ever worked.

@@ -1,6 +1,6 @@
-"""The passphrases of encrypted CA keys, which come from ``--ca-passphrase-file`` or from the terminal.
+"""The passphrases of encrypted CA keys and of backups, which come from a file or from the terminal.
 
-A command that may need one runs inside :func:`use_passphrases`. Any other command never prompts.
+A command that may need that of a CA key runs inside :func:`use_passphrases`. No other prompts for it.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from typing import Any, Final, TypeVar
 
 from bundlegen.errors import StoreError, UsageError
 from bundlegen.store import passphrase_file
-from bundlegen.store.passphrase_file import FILE_HINT
+from bundlegen.store.passphrase_file import CA_PASSPHRASE, PassphraseKind
 from bundlegen.system.activity import pause_activity
 
 MIN_LENGTH: Final = 8
@@ -45,6 +45,7 @@ class Passphrases:
         self,
         file: Path | None = None,
         *,
+        kind: PassphraseKind = CA_PASSPHRASE,
         is_optional: bool = False,
         may_prompt: bool = True,
         encrypts_new_key: bool = False,
@@ -57,11 +58,12 @@ class Passphrases:
             StoreError: Other users can read the file.
         """
         self.file = file
+        self._kind = kind
         self.is_optional = is_optional
         self.encrypts_new_key = encrypts_new_key
         self._may_prompt = may_prompt and not is_optional and file is None
         self._before_prompt = before_prompt
-        self._lines = [] if file is None else passphrase_file.read_passphrase_file(file)
+        self._lines = [] if file is None else passphrase_file.read_passphrase_file(file, kind)
         self._known = [reading for line in self._lines for reading in line.readings]
         self._warnings: list[str] = []
         self._new_passphrase = b""
@@ -89,7 +91,7 @@ class Passphrases:
             return self._decrypted[content]
         can_prompt = may_prompt and self._can_prompt()
         if self.file is None and not can_prompt and not self._known:
-            raise MissingPassphraseError(f"{path} is encrypted, and no passphrase was given", hint=FILE_HINT)
+            raise MissingPassphraseError(f"{path} is encrypted, and no passphrase was given", hint=self._kind.file_hint)
         for passphrase in self._list_candidates(path, _MAX_PROMPTS if can_prompt else 0):
             if (secret := attempt(content, passphrase)) is not None:
                 self._known = [*dict.fromkeys((*self._known, passphrase))]
@@ -102,7 +104,8 @@ class Passphrases:
         hint = "run the command again with the correct one"
         if self.file is not None:
             hint = f"correct {self.file}; if the command needs several passphrases, put each on its own line"
-        hint += "; if the passphrase is correct, the file is damaged or uses an unsupported cipher"
+        cause = "is damaged or uses an unsupported cipher" if self._kind is CA_PASSPHRASE else "was altered"
+        hint += f"; if the passphrase is correct, the file {cause}"
         raise StoreError(f"wrong passphrase for {path}; nothing was changed", hint=hint)
 
     def add_warning(self, message: str) -> None:
@@ -135,7 +138,9 @@ class Passphrases:
         elif self._can_prompt():
             passphrase = self._prompt_for_new()
         else:
-            raise UsageError("cannot prompt for a passphrase to encrypt the CA key with", hint=FILE_HINT)
+            raise UsageError(
+                f"cannot prompt for a passphrase to encrypt {self._kind.subject} with", hint=self._kind.file_hint
+            )
         self._new_passphrase = passphrase
         self._known = [*dict.fromkeys((*self._known, passphrase))]
         return passphrase
@@ -151,6 +156,8 @@ class Passphrases:
         hint = "save the file as plain text in UTF-8, with nothing but the new passphrase on its first line"
         if problem := next(passphrase_file.list_ambiguities(first.content, has_more_lines=bool(others)), ""):
             raise UsageError(f"the first line of {self.file} {problem}; nothing was changed", hint=hint)
+        if others and self._kind is not CA_PASSPHRASE:
+            raise UsageError(f"{self.file} has more than one line; nothing was changed", hint=hint)
         used = {passphrase for _, passphrase in self._decrypted.values()}
         for line in others:
             if used.isdisjoint(line.readings) and not any(map(opens_existing_key, line.readings)):
@@ -171,7 +178,7 @@ class Passphrases:
         problem = ""
         for _ in range(_MAX_PROMPTS):
             prefix = f"{problem.capitalize()}.\n" if problem else ""
-            passphrase = self._prompt(f"{prefix}New passphrase for the CA key: ")
+            passphrase = self._prompt(f"{prefix}New passphrase for {self._kind.subject}: ")
             if _is_too_short(passphrase):
                 problem = f"the passphrase is too short: it needs {MIN_LENGTH} characters"
             elif self._prompt("Repeat the new passphrase: ") != passphrase:
@@ -190,7 +197,7 @@ class Passphrases:
             with pause_activity():
                 return os.fsencode(getpass.getpass(text))
         except (EOFError, UnicodeDecodeError):
-            raise UsageError("could not read a passphrase from the terminal", hint=FILE_HINT) from None
+            raise UsageError("could not read a passphrase from the terminal", hint=self._kind.file_hint) from None
 
 
 def _is_too_short(passphrase: bytes) -> bool:

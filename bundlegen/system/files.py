@@ -68,12 +68,19 @@ def write_new_file(path: Path, text: str, mode: int = 0o666) -> None:
         temporary = Path(directory, path.name)
         temporary.touch(mode)
         temporary.write_text(text, encoding="utf-8")
-        try:
-            os.link(temporary, path)  # Unlike a rename, this replaces no file that has appeared meanwhile.
-        except FileExistsError:
-            raise
-        except OSError:  # FAT and some shares have no hard links.
-            temporary.rename(path)
+        rename_without_replacing(temporary, path)
+
+
+def rename_without_replacing(source: Path, destination: Path) -> None:
+    """Rename a file. Raise FileExistsError if ``destination`` has appeared meanwhile."""
+    try:
+        os.link(source, destination)
+    except FileExistsError:
+        raise
+    except OSError:  # FAT and some shares have no hard links.
+        source.rename(destination)
+    else:
+        source.unlink()
 
 
 @contextmanager

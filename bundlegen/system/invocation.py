@@ -115,6 +115,17 @@ class Command:
         return mark_command(str(self))
 
 
+def format_backup_command(cluster: str, change: str = "") -> str:
+    """Return the command that backs up a store outside the working directory, which may be a Git repository.
+
+    With ``change``, the file is named after it, so that it can coexist with the backup of an earlier store.
+    """
+    name = f"{cluster}-{change}" if change else cluster
+    # Command would quote the tilde, which the shell has to expand.
+    _, spec, *options = map(shlex.quote, Command("backup", SPEC).arguments)
+    return " ".join(["bundlegen backup", spec, f"~/{name}.backup", *options])
+
+
 def quote_path(path: Path | str) -> str:
     """Quote a path for use as an argument in bash and zsh."""
     return shlex.quote(_disambiguate_path(path))

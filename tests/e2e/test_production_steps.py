@@ -30,7 +30,7 @@ from tests.support.e2e.host_keys import only_write_spec
 from tests.support.e2e.package_layers import make_package_layer
 from tests.support.e2e.running_cluster import assert_clean
 from tests.support.e2e.site_preparation import prepare_site
-from tests.support.manual import TYPE_PASSPHRASE, format_backup_unpacking, list_protected_steps, read_first_command
+from tests.support.manual import list_protected_steps, read_first_command
 from tests.support.reader_shell import ReaderShell, open_reader_shell
 
 pytestmark = pytest.mark.long("integration/test_first_year.py and shell/test_host_keys_page.py cover each side")
@@ -159,7 +159,6 @@ def reader(session, binaries, archives, tmp_path):
         tags = {"etcd": get_default_version("etcd"), "pause": binaries.pause_image.rpartition(":")[2]}
         for (name, tag), archive in zip(tags.items(), archives, strict=True):
             server.publish_archive(name, tag, archive)
-        shell.type(TYPE_PASSPHRASE)
         yield ManualReader(shell, session, {host.name: host for host in hosts})
     session.discard(hosts)
 
@@ -185,8 +184,8 @@ def read_public_keys(hosts):
     return {host.exec(command).stdout for host in hosts}
 
 
-def list_backup(shell, change):
-    return shell.type(format_backup_unpacking(f"~/prod-etcd-{change}-backup.tar.gz.enc").replace("-xzf", "-tzf"))
+def list_backup(shell, name):
+    return shell.type(f'(cd "$(mktemp -dp ~)" && bundlegen backup --restore ~/{name}.backup && find pki)')
 
 
 def read_installed_changes(shell):
@@ -216,7 +215,7 @@ def test_manual_creates_renews_tests_and_repairs_a_production_cluster(reader, ma
     assert len(first_keys | read_public_keys(members)) == 6
     members[0].exec([layout.HEALTH_COMMAND, "--cluster"])
     assert read_installed_changes(shell) == ["2-renew"] * 3
-    assert "pki/prod-etcd/ca/ca.key" in list_backup(shell, "2-renew")
+    assert "pki/prod-etcd/ca/ca.key" in list_backup(shell, "prod-etcd")
 
     reader.start_task()
     history = (shell.directory / "pki/prod-etcd/changes.jsonl").read_text()
@@ -237,6 +236,6 @@ def test_manual_creates_renews_tests_and_repairs_a_production_cluster(reader, ma
     reader.start_task()
     reinstalled.exec([layout.HEALTH_COMMAND, "--cluster"])
     assert read_installed_changes(shell) == ["2-renew", "3-replace", "2-renew"]
-    assert "pki/prod-etcd/ca/ca.key" in list_backup(shell, "3-replace")
+    assert "pki/prod-etcd/ca/ca.key" in list_backup(shell, "prod-etcd-3-replace")
     shell.type("bundlegen withdraw cluster.yaml", expect=4)
     assert_clean(members)

@@ -56,7 +56,7 @@ def test_page_has_the_summary_the_missing_command_and_the_steps_without_receipts
     printed = run_cli_in_process(tmp_path, "build", "--ticket", "CHG7").stdout
     change = tmp_path / "out/prod/create"
     [install] = re.findall(r"sudo sha256sum \S+/infra1.run.*", printed)
-    [backup] = re.findall(r"\(umask 077; .* tar .*", printed)
+    [backup] = re.findall("bundlegen backup .*", printed)
     assert backup in (change / "change-plans.txt").read_text()
 
     status, page = reconcile("infra0")

@@ -7,7 +7,6 @@ import json
 import re
 import shlex
 import subprocess
-import tarfile
 from pathlib import Path
 
 import pytest
@@ -16,7 +15,7 @@ from bundlegen import layout
 from bundlegen.commands.drive import MOUNT_POINT
 from bundlegen.system import clock
 from bundlegen.system.text import format_timestamp
-from tests.support import manual, records
+from tests.support import records
 from tests.support.builds import BUNDLEGEN_ARGV, TIMEOUT, make_environment, make_spec_data, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.prerequisites import require_command
@@ -40,7 +39,6 @@ def paste_steps(shell: str, directory: Path, output: str) -> list[list[str]]:
         f"record_call() {{ {record_call}; }}",
         *(f'{name}() {{ record_call {name} "$@"; }}' for name in STUBBED_COMMANDS),
         'sudo() { if [ "$1" = sha256sum ]; then "$@"; else record_call sudo "$@"; fi; }',
-        manual.TYPE_PASSPHRASE,
         *(line for command in commands for line in (command, "record_call status $?")),
     ]
     subprocess.run(
@@ -139,13 +137,9 @@ def test_build_steps_visit_each_host_once_and_end_with_the_receipts_and_the_back
             "--pki",
             "my pki",
         ],
+        ["bundlegen", "backup", "cluster.yaml", str(tmp_path / "prod.backup"), "--pki", "my pki"],
     ]
     assert (tmp_path / "drive/prod-create/infra9.run").is_file()
-    backup = tmp_path / "prod-create-backup.tar.gz.enc"
-    assert (backup.stat().st_mode & 0o077, tarfile.is_tarfile(backup)) == (0, False)
-    unpacking = manual.format_backup_unpacking(f"../{backup.name}")
-    subprocess.run(["bash", "-ec", f"mkdir restored; cd restored; {unpacking}"], cwd=tmp_path, check=True)
-    assert all((tmp_path / "restored" / name).is_file() for name in ("cluster.yaml", "my pki/prod/ca/ca.key"))
 
 
 def test_build_and_renewal_print_about_30_lines_and_then_their_warnings(tmp_path: Path) -> None:
@@ -215,7 +209,7 @@ def test_restore_steps_copy_the_snapshot_and_stop_all_members_first(tmp_path: Pa
     assert runs[:2] == [[f"{drive}/infra{index}.run", "--", "stop", "--write-back"] for index in (0, 1)]
     assert runs[2][-1].endswith(" uninstall --no-etcd")
     assert runs[3:] == [[f"{drive}/infra{index}.run", "--", "--write-back"] for index in (0, 1)]
-    assert calls[-2] == ["sudo", "systemctl", "restart", "kubelet"]
+    assert calls[-3] == ["sudo", "systemctl", "restart", "kubelet"]
 
 
 def test_restore_steps_name_a_snapshot_that_is_already_on_the_hosts(tmp_path: Path) -> None:

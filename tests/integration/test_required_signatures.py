@@ -16,7 +16,7 @@ import yaml
 from bundlegen import layout
 from bundlegen.record.bundle_commands import SIGNED_RUNNER, SIGNERS_FILE
 from bundlegen.verify.signature import sign_content
-from tests.support import enrollment, manual
+from tests.support import enrollment
 from tests.support.builds import call_main, make_spec_data, read_host_bundle, read_tree, write_spec
 from tests.support.builds import run_cli_in_process as run
 from tests.support.bundle_verification import put_entry, repack_bundle, replace_bundle
@@ -229,15 +229,12 @@ def test_printed_backup_and_the_secrets_that_it_names_build_the_next_change(dire
     secrets = ("--sign-key", str(directory / "key"), "--ca-passphrase-file", str(directory / "passphrase"))
     output = run(directory, "build", "--encrypt-ca-key", *secrets).stdout
     assert "the signing key and the CA key's passphrase" in output
-    [backup] = re.findall(r"^  (.* tar -czf .*)$", output, re.MULTILINE)
-    unpacking = manual.format_backup_unpacking("~/prod-create-backup.tar.gz.enc")
-    script = f"HOME=$PWD; {manual.TYPE_PASSPHRASE}; {backup}; rm -r pki out; mkdir restored; cd restored; {unpacking}"
-    subprocess.run(["bash", "-ec", script], cwd=directory, check=True)
-    saved = (directory / "prod-create-backup.tar.gz.enc").read_bytes()
-    failed = subprocess.run(
-        ["bash", "-c", f"HOME=$PWD; {manual.TYPE_PASSPHRASE}; {backup}"], cwd=directory, check=False
-    )
-    assert (failed.returncode, (directory / "prod-create-backup.tar.gz.enc").read_bytes()) == (2, saved)
+    [backup] = re.findall(r"^  bundlegen (backup .*)$", output, re.MULTILINE)
+    passphrase = ("--passphrase-file", str(directory / "passphrase"))
+    written = run(directory, *backup.replace("~", ".").split(), *passphrase).stdout
+    assert re.search("does not have .*the signing key of .* and the CA key's passphrase", written)
+    (directory / "restored").mkdir()
+    assert run(directory / "restored", "backup", "--restore", "../prod.backup", *passphrase).returncode == 0
     result = run(directory / "restored", "renew", *secrets)
     assert result.returncode == 0, result.stderr
 

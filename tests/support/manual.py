@@ -49,11 +49,11 @@ _COMMAND = re.compile(r"([A-Z]+=\S+ )?[a-z.][\w./-]+ (?![-=<>]+ ).+")
 
 
 TYPE_PASSPHRASE = 'openssl() { command openssl "$@" -pass pass:typed-at-the-prompt; }'
-"""A shell function that stands in for whoever answers the prompts of the backup and of its unpacking."""
+"""A shell function that stands in for whoever answers the prompt of OpenSSL for a backup of 0.12."""
 
 
 def format_backup_unpacking(archive: str) -> str:
-    """Return the manual's command that unpacks the printed backup ``archive`` into the working directory."""
+    """Return the manual's command that unpacks ``archive``, a backup of 0.12, into the working directory."""
     [command] = (block.text for block in read_code_blocks("backups.md") if "backup.tar.gz.enc" in block.text)
     return f"{TYPE_PASSPHRASE}; {re.sub('~/[^ ]+', archive, command.strip())}"
 

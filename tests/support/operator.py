@@ -76,7 +76,12 @@ class Operator:
         """Run a printed shell command on the workstation, and return its standard output."""
         env = make_environment(HOME=str(self.directory), **self.variables)
         argv = ["bash", "-c", f'bundlegen() {{ command {shlex.join(BUNDLEGEN_ARGV)} "$@"; }}; {command}']
-        result = subprocess.run(argv, cwd=self.directory, env=env, capture_output=True, text=True, check=False)
+        typed = None
+        if command.startswith("bundlegen backup "):
+            env["BUNDLEGEN_BACKUP_PASSPHRASE_FILE"], typed = "/dev/stdin", "correct horse battery staple\n"
+        result = subprocess.run(
+            argv, cwd=self.directory, env=env, input=typed, capture_output=True, text=True, check=False
+        )
         assert result.returncode in exit_codes, f"{command}: exit {result.returncode}\n{result.stdout}{result.stderr}"
         return result.stdout
 

@@ -55,7 +55,7 @@ class ReaderShell:
 
 @contextmanager
 def open_reader_shell(home: Path, **variables: str) -> Iterator[ReaderShell]:
-    """Start a shell in a clone below ``home``. The CA key's passphrase comes from a file.
+    """Start a shell in a clone below ``home``. The passphrases come from a file.
 
     This checkout stands in for an installed bundlegen, and the clone has only what ``make demo`` reads. The tests in
     tests/packaging run pipx and the setup.
@@ -73,6 +73,7 @@ def open_reader_shell(home: Path, **variables: str) -> Iterator[ReaderShell]:
     (home / "passphrase").touch(0o600)
     (home / "passphrase").write_text("correct horse battery staple\n")
     variables |= {"HOME": str(home), "PATH": f"{home}/bin:{os.environ['PATH']}"}
+    variables |= {"BUNDLEGEN_BACKUP_PASSPHRASE_FILE": str(home / "passphrase")}
     env = make_environment(BUNDLEGEN_CA_PASSPHRASE_FILE=str(home / "passphrase"), **variables)
     with subprocess.Popen(
         ["bash", "-o", "pipefail"],

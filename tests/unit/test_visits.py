@@ -81,7 +81,7 @@ def test_every_recovery_travels_on_the_drive_and_ends_with_the_receipts_and_the_
         if runs:
             with_bundles += 1
             (_, receipts), (_, backup) = lines[-2:]
-            assert (".run" not in runs[-1] or "--write-back" in runs[-1], "-backup.tar.gz.enc" in backup) == (
+            assert (".run" not in runs[-1] or "--write-back" in runs[-1], backup.startswith("bundlegen backup ")) == (
                 True,
                 True,
             ), fault

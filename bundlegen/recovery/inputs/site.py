@@ -145,7 +145,6 @@ class Site:
     Attributes:
         cluster: The specification as it is written now, with the defaults and the binaries that a build would use.
         spec: The path of the specification file.
-        signers_file: The path of the allowed signers file, if the specification names one.
         store: The path of the store, which may not exist.
         output: The directory that contains the change directories.
         changes: The active changes, oldest first. Empty if the store is lost or has a conflict.
@@ -182,7 +181,6 @@ class Site:
     store: Path
     output: Path
     now: datetime
-    signers_file: Path | None = None
     changes: tuple[Change, ...] = ()
     history: History = field(default_factory=History)
     withdrawn: frozenset[str] = frozenset()

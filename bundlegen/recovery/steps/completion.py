@@ -2,18 +2,15 @@
 
 from __future__ import annotations
 
-from functools import partial
-
 from bundlegen import layout
 from bundlegen.errors import VerificationError
 from bundlegen.procedure.completion import BACKUP_DESCRIPTION, describe_import
-from bundlegen.record.visit import format_backup_command
 from bundlegen.recovery.inputs.site import Change, Site
 from bundlegen.recovery.result import HOST_DIR
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.steps import Fetch, OperatorStep
-from bundlegen.system.invocation import SPEC, Command
+from bundlegen.system.invocation import SPEC, Command, format_backup_command
 
 
 def complete_recovery(runbook: Runbook) -> None:
@@ -32,9 +29,9 @@ def complete_recovery(runbook: Runbook) -> None:
 
 
 def make_backup_step(site: Site, description: str, change: str) -> OperatorStep:
-    """Return the step that backs up the store, with one command for a person and one for a program."""
-    backup = partial(format_backup_command, site.cluster.name, change, (site.spec, site.signers_file, site.store))
-    return OperatorStep(description, [backup()], command=backup(asks=False), expected="Exit status 0.")
+    """Return the step that backs up the store. The file is a new one, because a recovery may start a new store."""
+    command = format_backup_command(site.cluster.name, change)
+    return OperatorStep(description, [command], command=command, expected="Exit status 0.")
 
 
 def confirm_change(runbook: Runbook, machine: Machine, change: Change) -> None:

@@ -32,7 +32,7 @@ def list_commands(recovery):
 
 def list_repair_steps(recovery):
     """Return the steps without those that bring the receipts to the store, and back it up."""
-    ends = ("bundlegen reconcile ", "(umask 077; tar ")
+    ends = ("bundlegen reconcile ", "bundlegen backup ")
     return [
         step for step in recovery.steps if step.purpose != "pack-receipts" and not (step.command or "").startswith(ends)
     ]

@@ -97,7 +97,7 @@ def _on_workstation(model: Model, step: OperatorStep) -> None:
     elif command.startswith("bundlegen "):
         _run_bundlegen(model, *(word for word in shlex.split(command)[1:] if word != "SPEC"))
     else:
-        assert re.match(r"\(umask 077( && mkdir|; tar)|chmod 600|mkdir -p out/prod ", command), "unknown command"
+        assert re.match(r"\(umask 077 && mkdir|chmod 600|mkdir -p out/prod ", command), "unknown command"
 
 
 def _run_bundlegen(model: Model, command: str, *words: str) -> None:
@@ -118,7 +118,7 @@ def _run_bundlegen(model: Model, command: str, *words: str) -> None:
     elif command == "withdraw":
         assert model.history[-1].name == words[1]
         model.withdraw_latest_change()
-    else:
+    elif command != "backup":
         _build_change(model, command, words)
 
 

@@ -104,7 +104,13 @@ def run_workstation_steps(site, diagnosis):
     for step in diagnosis["steps"]:
         bundles |= {site.directory / file for file in step["copy"]}
         assert [file for file in step["copy"] if not (site.directory / file).is_file()] == []
-        if step["place"] == "workstation" and step["command"].startswith("bundlegen "):
+        if step["place"] == "workstation" and step["command"].startswith("bundlegen backup "):
+            (passphrase := site.directory / "backup-passphrase").touch(0o600)
+            passphrase.write_text("correct horse battery staple")
+            words = shlex.split(step["command"].replace(" ~/", " ./"))[1:]
+            result = run_cli_in_process(site.directory, *words, "--passphrase-file", passphrase.name)
+            assert result.returncode == 0, result.stderr
+        elif step["place"] == "workstation" and step["command"].startswith("bundlegen "):
             result = run_cli_in_process(site.directory, *shlex.split(step["command"])[1:])
             assert result.returncode in step["exitCodes"], f"{step['command']}\n{result.stderr}"
         elif step["place"] == "workstation":
