@@ -6,12 +6,23 @@
 #   ansible-playbook -i inventory etcd.yaml --tags reboot
 #
 # The inventory must use the host names of cluster.yaml, and list the members in the group `etcd`.
-# The hosts need Python, as for any playbook. Optional variables:
+# The hosts need Python, as for any playbook.
 #
+# The playbook first verifies the change, by default with `bundlegen verify` against the store in pki/. Take none of
+# these variables from the place that the change came from:
+#
+#   pki              The local directory of the stores, which also have the unlock codes. Default: pki
+#   store_key        Without the store, a copy of its store.pub.
+#   checksum         The checksum of SHA256SUMS, or at least its first 32 digits. It needs neither the store nor
+#                    bundlegen. A change with a ticket requires it: give the one that was approved.
+#   skip_approval    If true, a change with a ticket runs without the approved checksum, as in an emergency.
+#
+# Other optional variables:
+#
+#   bundlegen        The path of that command, if it is not in PATH.
 #   receipts         The local directory for the receipts. Default: receipts
-#   pki              The local directory of the stores, which have the unlock codes. Default: pki, or else the
-#                    directory of that name next to the change's output directory.
 #   unlock_codes     Without the store, the file that `bundlegen unlock-codes --change NAME --file FILE` has written.
+#   confirm_backup   If true, you confirm that the store is backed up before a host deletes its copy of the CA key.
 #   health_options   More options for `bundlegen-health --before-reboot`, such as --accept-downtime.
 #
 # The playbook prints the output of each bundle. To hide the skipped tasks, set ANSIBLE_DISPLAY_SKIPPED_HOSTS=false.
@@ -37,19 +48,109 @@
     control_planes: "{{ record.hosts | selectattr('role', 'defined') | selectattr('role', 'eq', 'control-plane') | list }}"
     edited_fields: "{{ record.differences | default([]) | map(attribute='field') | list }}"
     operation: "{{ record.operation }}"
-    default_pki: "{{ 'pki' if ('pki/' ~ record.cluster) | realpath is directory else change_dir ~ '/../../../pki' }}"
-    store: "{{ pki | default(default_pki) | realpath }}/{{ record.cluster }}"
+    pki_dir: "{{ pki | default('pki') | realpath }}"
+    store: "{{ pki_dir }}/{{ record.cluster }}"
+    bundlegen_command: "{{ bundlegen | default('bundlegen') }}"
   tasks:
     - name: Require a change directory
       ansible.builtin.assert:
-        that: change is defined and (change ~ '/change.json') | realpath is file
+        that:
+          - change is defined
+          - (change ~ '/change.json') | realpath is file
+          - (change ~ '/SHA256SUMS') | realpath is file
         fail_msg: Name a change directory with -e change=out/CLUSTER/CHANGE, or select the reboot with --tags reboot.
         quiet: true
 
-    - name: Read change.json
+    # Both files are read only once, so what is verified below is what the playbook uses, even if they change meanwhile.
+    # Base64 keeps Ansible from interpreting them.
+    - name: Load the files to verify
       ansible.builtin.set_fact:
         change_dir: "{{ change | realpath }}"
-        record: "{{ lookup('ansible.builtin.file', (change ~ '/change.json') | realpath) | from_json }}"
+        encoded_sums: "{{ lookup('ansible.builtin.file', (change ~ '/SHA256SUMS') | realpath, rstrip=false) | b64encode }}"
+        encoded_record: "{{ lookup('ansible.builtin.file', (change ~ '/change.json') | realpath, rstrip=false) | b64encode }}"
+
+    - name: Compare change.json with SHA256SUMS
+      ansible.builtin.assert:
+        that: (encoded_record | b64decode | hash('sha256') ~ '  change.json') in (encoded_sums | b64decode).splitlines()
+        fail_msg: "{{ change }}/change.json does not match SHA256SUMS. Nothing was changed. Get an intact copy of the change."
+        quiet: true
+
+    # The message does not have the actual checksum, which someone would paste in place of the approved one.
+    - name: Compare SHA256SUMS with the given checksum
+      ansible.builtin.assert:
+        that:
+          - checksum | string | trim | length >= 32
+          - (encoded_sums | b64decode | hash('sha256')).startswith(checksum | string | trim | lower)
+        fail_msg: >-
+          {{ change }} does not have the given checksum, of which at least 32 digits are needed. Nothing was changed.
+          If you have typed it correctly, this is another change, or it was altered or built again.
+        quiet: true
+      when: checksum is defined
+
+    # A change with the right checksum may have been withdrawn since, which only the store knows.
+    - name: Look for the store of a change that the checksum has verified
+      ansible.builtin.set_fact:
+        has_history: "{{ (pki_dir ~ '/' ~ (encoded_record | b64decode | from_json).cluster ~ '/changes.jsonl') is file }}"
+      when: checksum is defined
+
+    - name: Verify the change with bundlegen
+      when: checksum is undefined or store_key is defined or has_history | bool
+      block:
+        - name: Run bundlegen verify
+          ansible.builtin.command:
+            argv: >-
+              {{ [bundlegen_command, 'verify', change_dir, '--json']
+                 + (['--pki', pki_dir] if pki is defined else [])
+                 + (['--store-key', store_key | realpath] if store_key is defined else []) }}
+            chdir: "{{ '.' | realpath }}"
+          register: verification
+          failed_when: false
+          changed_when: false
+          check_mode: false
+          delegate_to: localhost
+          become: false
+          # The variable takes precedence over the inventory.
+          vars: &as_local_user
+            ansible_become: false
+
+        - name: Require that the change has passed
+          ansible.builtin.fail:
+            msg: >-
+              {%- if verification.stdout | default('') == '' -%}
+                {{ verification.stderr | default('', true) or 'Cannot run bundlegen. Name it with -e bundlegen=PATH.' }}
+              {%- else -%}
+                {%- set output = verification.stdout | from_json -%}
+                {{ change }} has failed verification:
+                {%- for finding in output.results | default([]) | map(attribute='findings') | flatten if finding.fatal -%}
+                  {{ ' ' ~ finding.where }}: {{ finding.sentence }}.
+                {%- endfor -%}
+                {%- for error in output.errors | default([]) %} {{ error.message }}.{% endfor -%}
+              {%- endif %} Nothing was changed.
+          when: verification.rc | default(1) != 0
+
+        # Anyone can build a change that is consistent in itself.
+        - name: Require that the store has vouched for the loaded files
+          ansible.builtin.assert:
+            that:
+              - (verification.stdout | from_json).results[0].vouchedBy is not none
+              - (verification.stdout | from_json).results[0].checksum == encoded_sums | b64decode | hash('sha256')
+            fail_msg: >-
+              No store in {{ pki_dir }} vouches for {{ change }}. Nothing was changed. Add -e pki=DIR,
+              -e store_key=FILE with a copy of store.pub, or -e checksum=CHECKSUM.
+            quiet: true
+
+    - name: Read change.json
+      ansible.builtin.set_fact:
+        record: "{{ encoded_record | b64decode | from_json }}"
+
+    - name: Require the approved checksum of a change with a ticket
+      ansible.builtin.assert:
+        that: checksum is defined or skip_approval | default(false) | bool
+        fail_msg: >-
+          This change has the ticket {{ record.ticket.id }}. Nothing was changed. Add -e checksum=APPROVED, with the
+          checksum in the ticket. In an emergency, add -e skip_approval=true instead.
+        quiet: true
+      when: record.ticket.id | default('') != '' and not ansible_check_mode
 
     - name: Require the steps
       ansible.builtin.assert:
@@ -75,7 +176,7 @@
       ansible.builtin.debug:
         msg: "{{ steps | map(attribute='title') | list }}"
 
-    # The bundles check what the step prepare-hosts lists. The tasks below read the codes and back up the store.
+    # The bundles check what the step prepare-hosts lists. Other tasks cover the approval, the codes and the backup.
     - name: Find the steps that the playbook does not do
       ansible.builtin.set_fact:
         manual_steps: >-
@@ -146,16 +247,21 @@
       when: unlock_codes is defined
 
     # Each host gets only its own code. A change that was built before version 0.11 uses the first one.
+    # In a file for several clusters, each line starts with the cluster's name.
     - name: Read the unlock codes
       ansible.builtin.set_fact:
         code_by_host: >-
           {%- set codes = {} -%}
           {%- set lines = lookup('ansible.builtin.file', unlock_codes | realpath).splitlines()
                 if unlock_codes is defined else [] -%}
+          {%- set has_clusters = lines | select('match', '[^A-Za-z0-9]*CLUSTER[^A-Z]+HOST') | list | length > 0 -%}
+          {%- set cluster = '[^a-z0-9]*' ~ record.cluster | regex_escape ~ '[^A-Za-z0-9.-]+' -%}
           {%- for host in record.hosts if record.sealed or host.unlockCode | default('') -%}
             {%- set number = host.unlockCodeNumber | default(0) | int -%}
             {%- set file = store ~ '/unlock/' ~ host.name ~ ('@' ~ number if number else '') -%}
-            {%- set own_lines = lines | select('match', '[^a-z0-9]*' ~ host.name | regex_escape ~ '[^a-z0-9.-]') | list -%}
+            {%- set name = host.name | regex_escape ~ '[^a-z0-9.-]' -%}
+            {%- set own_lines = lines | select('match', cluster ~ name) | map('regex_replace', '^' ~ cluster, '') | list
+                  or ([] if has_clusters else lines | select('match', '[^a-z0-9]*' ~ name) | list) -%}
             {%- if own_lines or file is file -%}
               {%- set _ = codes.update({host.name: own_lines | join(' ') or lookup('ansible.builtin.file', file)}) -%}
             {%- endif -%}
@@ -181,17 +287,27 @@
       # If only the snapshot is sealed, the plain one needs no code.
       when: lacking_hosts | length > 0 and (record.sealed or snapshot is not defined)
 
-    - name: Back up the store, because a host will delete its copy of the CA key
-      ansible.builtin.shell:
-        cmd: >-
-          umask 077 && tar -C {{ store | dirname | dirname | quote }} -czf {{ archive | quote }}.part
-          {{ (store | dirname | basename ~ '/' ~ store | basename) | quote }} && mv {{ archive | quote }}.part {{ archive | quote }}
-        creates: "{{ archive }}"
-      vars:
-        archive: "{{ '~' | expanduser }}/{{ (record.cluster ~ '-' ~ record.change) | basename }}-backup.tar.gz"
-      when: record.caKeyLeaves | default('') != '' and (store ~ '/store.json') is file
-      delegate_to: localhost
-      become: false
+    - name: Require a current backup, because a host will delete its copy of the CA key
+      when: record.caKeyLeaves | default('') != '' and not confirm_backup | default(false) | bool and not ansible_check_mode
+      block:
+        - name: Ask whether the store has changed since its last backup
+          ansible.builtin.command:
+            argv: ["{{ bundlegen_command }}", backup, --check, "{{ record.cluster }}", --pki, "{{ pki_dir }}"]
+            chdir: "{{ '.' | realpath }}"
+          register: backup_check
+          failed_when: false
+          changed_when: false
+          delegate_to: localhost
+          become: false
+          vars: *as_local_user
+
+        - name: Refuse to continue without a backup
+          ansible.builtin.fail:
+            msg: >-
+              {{ record.caKeyLeaves }} will delete its copy of the CA key, and {{ store }} has no current backup.
+              Nothing was changed. Run `bundlegen backup ~/{{ record.cluster }}.backup`, and copy that file to another
+              machine. If the store is elsewhere or is backed up in another way, add -e confirm_backup=true.
+          when: backup_check.rc | default(1) != 0
 
     - name: Put the hosts in the order of the steps
       ansible.builtin.add_host:
@@ -274,6 +390,7 @@
           diff: false
           changed_when: false
 
+        # The bundle verifies the payload.
         - name: Verify the checksum of the bundle
           ansible.builtin.command:
             argv: [sha256sum, --check]
@@ -404,10 +521,12 @@
 
     # The commands in change.json run as root, so they need the same signature as the bundles.
     - name: Verify the signature of change.json
-      ansible.builtin.shell:
+      ansible.builtin.command:
         cmd: >-
           ssh-keygen -Y verify -f {{ allowed_signers | realpath | quote }} -I {{ record.signer | quote }} -n bundlegen
-          -s SHA256SUMS.sig < SHA256SUMS && grep -Fx "$(sha256sum change.json)" SHA256SUMS
+          -s SHA256SUMS.sig
+        stdin: "{{ encoded_sums | b64decode }}"
+        stdin_add_newline: false
         chdir: "{{ change_dir }}"
       when: allowed_signers is defined
       delegate_to: localhost
@@ -470,12 +589,13 @@
       ansible.builtin.debug:
         msg: >-
           {{ [
-            'Import the receipts: bundlegen reconcile %s %s --pki pki'
-              | format(change_dir | dirname | quote, (receipts | default('receipts') ~ '/' ~ record.cluster) | quote)
+            'Import the receipts: bundlegen reconcile %s %s --pki %s'
+              | format(change_dir | dirname | quote, (receipts | default('receipts') ~ '/' ~ record.cluster) | quote,
+                       pki | default('pki') | quote)
           ] + manual_steps | map(attribute='description') | map('regex_replace', '^', 'See CHANGE.md: ') | list + ([
             'The snapshot in %s contains all Secrets. Protect or delete it.' | format(snapshots | default('snapshots'))
           ] if is_restore and not record.snapshot else []) + [
-            'Back up the store to another machine, because it may have the only CA key: bundlegen help backups'
+            'Back up the store, and copy the file to another machine: bundlegen backup ~/%s.backup' | format(record.cluster)
           ] }}
       run_once: true
 

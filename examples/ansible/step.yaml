@@ -89,6 +89,17 @@
       diff: false
       changed_when: false
 
+    # The files may have changed since the change was verified. The bundle verifies the payload and the snapshot.
+    - name: Verify the checksum of the bundle
+      ansible.builtin.command:
+        argv: [sha256sum, --check]
+        stdin: "{{ host.sha256 }}  {{ host.bundle }}"
+        chdir: "{{ work_dir }}"
+      vars:
+        host: "{{ record.hosts | selectattr('name', 'eq', inventory_hostname) | first }}"
+      changed_when: false
+      when: step.bundleVerb != ''
+
     - name: Run the command of step {{ step.number }}
       ansible.builtin.shell:
         cmd: "{{ host_action.command }}"

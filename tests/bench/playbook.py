@@ -10,7 +10,7 @@ from pathlib import Path
 from bundlegen.record.procedure import Action, Procedure, Step
 from tests.bench.timing import peak_memory
 from tests.support import records
-from tests.support.ansible import make_playbook_argv, write_inventory
+from tests.support.ansible import make_playbook_argv, write_inventory, write_record
 
 
 def main(work: Path) -> None:
@@ -34,10 +34,10 @@ def measure_transfer(directory: Path, size_mib: int) -> float:
     record |= {"members": [{"name": "other"}], "operation": "restore"}
     record["procedure"] = Procedure(implementation=steps).to_json_data()
     directory.mkdir()
-    (directory / "change.json").write_text(json.dumps(record))
+    change = write_record(directory, record)
     connection = f"ansible_connection=local ansible_become=true ansible_remote_tmp={directory}/tmp"
     write_inventory(directory, dict.fromkeys(("infra0", "infra1"), connection))
-    variables = {"change": ".", "accept_downtime": True, "work_dir": f"{directory}/{{{{ inventory_hostname }}}}"}
-    peak = peak_memory(make_playbook_argv(directory, "-e", json.dumps(variables)), directory)
+    variables = {"accept_downtime": True, "work_dir": f"{directory}/{{{{ inventory_hostname }}}}"}
+    peak = peak_memory(make_playbook_argv(directory, *change, "-e", json.dumps(variables)), directory)
     shutil.rmtree(directory)
     return peak
