@@ -14,7 +14,7 @@ from bundlegen import layout, packer
 from bundlegen.plan.hints import list_output_options, make_withdraw_command
 from bundlegen.plan.model import Plan
 from bundlegen.plan.protections import keep_protections
-from bundlegen.procedure.preparation import describe_member_ports
+from bundlegen.procedure.preparation import describe_copy_program, describe_member_ports
 from bundlegen.procedure.rolling import format_stop_command
 from bundlegen.record.formatting import join_with_and
 from bundlegen.spec.model import Cluster, HostSpec
@@ -255,7 +255,9 @@ def make_clone_step(kind: str, plan: Plan, clones: Sequence[str], drives: Sequen
     subject = names if len(clones) == 1 else f"each of {names}"
     if kind == "prepare-hosts":
         ports = describe_member_ports(cluster.ports.client, cluster.ports.peer)
-        return OperatorStep(f"For {subject}, boot a clone of the golden image with that host's address. Open {ports}.")
+        program = describe_copy_program(cluster.backup.after_snapshot if cluster.backup else None)
+        boot = f"For {subject}, boot a clone of the golden image with that host's address."
+        return OperatorStep(f"{boot} Open {ports}.{program}")
     if kind == "unlock-codes" and plan.request.seal:
         return _make_code_step(cluster, [host for host in cluster.hosts if host.name in clones], subject)
     if kind == "bundle":

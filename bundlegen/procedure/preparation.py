@@ -25,6 +25,8 @@ def prepare_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]
             note = _describe_prerequisites(change, group[0])
             # An enrollment cannot look for images before the bundle has installed the runtime.
             is_done = change.has_host_keys and not (group[0].has_binaries and group[0].host_images)
+            # It does not look for the program that copies the snapshots either.
+            is_done &= not (change.after_snapshot and role == layout.ROLE_MEMBER)
             description = f"Prepare each new {noun}."
             steps += do_on_hosts(group, description, kind="prepare-hosts", note=note, parallel=True, optional=is_done)
     return [*steps, *_admit_new_addresses(change, hosts)]
@@ -74,11 +76,17 @@ def describe_software(change: Outline, host: BundleHost) -> str:
 def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
     needs = describe_software(change, host)
     if host.role == layout.ROLE_MEMBER:
-        return f"{needs} Open {describe_member_ports(change.client_port, change.peer_port)}."
+        ports = describe_member_ports(change.client_port, change.peer_port)
+        return f"{needs} Open {ports}.{describe_copy_program(change.after_snapshot)}"
     return (
         f"{needs} Enable IP forwarding, open TCP port {API_SERVER_PORT}, and allow connections to port "
         f"{change.client_port} of every member."
     )
+
+
+def describe_copy_program(path: str | None) -> str:
+    """Return the sentence about a new member's ``backup.afterSnapshot`` program, after a space, or an empty string."""
+    return f" Make sure that your program that copies the snapshots is installed as `{path}`." if path else ""
 
 
 def describe_member_ports(client_port: int, peer_port: int) -> str:

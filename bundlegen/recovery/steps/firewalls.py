@@ -1,11 +1,11 @@
-"""Firewall advice for the steps of a recovery."""
+"""Advice on firewalls, and on what else a blank machine needs, for the steps of a recovery."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import replace
 
-from bundlegen.procedure.preparation import describe_member_ports
+from bundlegen.procedure.preparation import describe_copy_program, describe_member_ports
 from bundlegen.record.formatting import join_with_and
 from bundlegen.recovery.steps.runbook import Runbook
 from bundlegen.steps import Target
@@ -26,11 +26,14 @@ def mention_firewalls(runbook: Runbook) -> None:
         _extend_first_bundle_step(
             runbook, moved, f"Before that, on every member whose firewall filters by source, {opening}"
         )
+    backup = runbook.site.cluster.backup
+    program = describe_copy_program(backup.after_snapshot if backup else None)
     for target in members:
         report = survey.find_report(target.address)
         if report is not None and report.installed is None:
             opening = f"open {describe_member_ports(ports.client, ports.peer)}."
-            _extend_first_bundle_step(runbook, [target], f"Before that, if this machine has a firewall, {opening}")
+            advice = f"Before that, if this machine has a firewall, {opening}{program}"
+            _extend_first_bundle_step(runbook, [target], advice)
 
 
 def _extend_first_bundle_step(runbook: Runbook, targets: Collection[Target], sentence: str) -> None:

@@ -9,6 +9,7 @@ from typing import Final
 from bundlegen import layout
 from bundlegen.addresses import API_SERVER_PORT
 from bundlegen.layout import ROLE_CONTROL_PLANE, ROLE_MEMBER, Role
+from bundlegen.procedure.preparation import describe_copy_program
 from bundlegen.recovery.assessment import problems
 from bundlegen.recovery.assessment.members import Condition, Member
 from bundlegen.recovery.assessment.report_selection import is_from_earlier_round
@@ -241,10 +242,12 @@ def provide_machine(runbook: Runbook, machine: Machine) -> None:
         packages = "" if cluster.has_binaries(role) else " Install kubelet, kubeadm and the container runtime."
         member_ports = f"ports {cluster.ports.client} and {cluster.ports.peer}"
         ports = f"port {API_SERVER_PORT}" if is_control_plane else member_ports
+        backup = None if is_control_plane else cluster.backup
+        program = describe_copy_program(backup.after_snapshot if backup else None)
         runbook.add_manual_step(
             machine,
             f"Provide a new machine with the address {machine.target.address}.{packages} Open its TCP {ports}. Make "
-            "sure that the lost machine never comes back with its old data.",
+            f"sure that the lost machine never comes back with its old data.{program}",
             "You can log in as root.",
         )
 
