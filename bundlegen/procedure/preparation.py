@@ -25,10 +25,12 @@ def prepare_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]
             note = _describe_prerequisites(change, group[0])
             # An enrollment cannot look for images before the bundle has installed the runtime.
             is_done = change.has_host_keys and not (group[0].has_binaries and group[0].host_images)
-            # It does not look for the program that copies the snapshots either.
-            is_done &= not (change.after_snapshot and role == layout.ROLE_MEMBER)
             description = f"Prepare each new {noun}."
             steps += do_on_hosts(group, description, kind="prepare-hosts", note=note, parallel=True, optional=is_done)
+            # An enrollment does not look for this program, so it remains to be done.
+            if is_done and role == layout.ROLE_MEMBER and change.after_snapshot:
+                description = f"Install your program `{change.after_snapshot}` on each new etcd host."
+                steps += do_on_hosts(group, description, kind="prepare-hosts", parallel=True)
     return [*steps, *_admit_new_addresses(change, hosts)]
 
 

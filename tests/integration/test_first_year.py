@@ -50,6 +50,7 @@ def require_short_output(shell, site):
     lines = list(takewhile(lambda line: not line.startswith("bundlegen: warning"), screen.lines))
     rows = sum(max(1, math.ceil(len(line) / screen.columns)) for line in lines)
     assert (screen.status, PROMPT_ROWS + rows <= 31) == (0, True), "\n".join(screen.lines)
+    assert "/usr/local/sbin/copy-snapshot" in screen.text
 
 
 def create_cluster(shell):
