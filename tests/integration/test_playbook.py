@@ -315,3 +315,16 @@ def test_waivers_cover_neither_a_wrong_checksum_nor_a_withdrawn_change(site: Pat
     shutil.copytree(site / change, site / "kept/2-configure")
     run_bundlegen(site, "withdraw", "cluster.yaml")
     assert "withdrawn" in roll_out(site, f"{waivers} checksum={checksum}", "kept/2-configure")
+
+
+@RARE
+def test_restore_runs_only_with_the_signature_that_the_hosts_require(tmp_path: Path) -> None:
+    fields = {"operation": "restore", "signer": "ops"} | with_steps(make_step("Run.", "infra0", command="touch ../ran"))
+    write_record(tmp_path, RECORD | {"members": [{"name": "other"}]} | fields)
+    for key in ("other-key", "key"):
+        subprocess.run(["ssh-keygen", "-q", "-t", "ed25519", "-N", "", "-f", key], cwd=tmp_path, check=True)
+    subprocess.run(["ssh-keygen", "-Y", "sign", "-n", "bundlegen", "-f", "key", "SHA256SUMS"], cwd=tmp_path, check=True)
+    for key in ("other-key", "key"):
+        (tmp_path / "signers").write_text(f"ops {(tmp_path / f'{key}.pub').read_text()}")
+        run_locally(tmp_path, fields, "-e", "accept_downtime=true allowed_signers=signers")
+        assert (tmp_path / "ran").exists() == (key == "key")
