@@ -28,6 +28,10 @@ def prepare_machines(change: Outline, hosts: Sequence[BundleHost]) -> list[Step]
             is_done = change.has_host_keys and not (group[0].has_binaries and group[0].host_images)
             description = f"Prepare each new {noun}."
             steps += do_on_hosts(group, description, kind="prepare-hosts", note=note, parallel=True, optional=is_done)
+            # An enrollment does not look for this program, so it remains to be done.
+            if is_done and role == layout.ROLE_MEMBER and change.after_snapshot:
+                description = f"Install your program `{change.after_snapshot}` on each new etcd host."
+                steps += do_on_hosts(group, description, kind="prepare-hosts", parallel=True)
     return [*steps, *_admit_new_addresses(change, hosts)]
 
 
@@ -76,11 +80,17 @@ def describe_software(change: Outline, host: BundleHost) -> str:
 def _describe_prerequisites(change: Outline, host: BundleHost) -> str:
     needs = describe_software(change, host)
     if host.role == layout.ROLE_MEMBER:
-        return f"{needs} Open {describe_member_ports(change.client_port, change.peer_port)}."
+        ports = describe_member_ports(change.client_port, change.peer_port)
+        return f"{needs} Open {ports}.{describe_copy_program(change.after_snapshot)}"
     return (
         f"{needs} Enable IP forwarding, open TCP port {API_SERVER_PORT}, and allow connections to port "
         f"{change.client_port} of every member."
     )
+
+
+def describe_copy_program(path: str | None) -> str:
+    """Return the sentence about a new member's ``backup.afterSnapshot`` program, after a space, or an empty string."""
+    return f" Make sure that your program that copies the snapshots is installed as `{path}`." if path else ""
 
 
 def describe_member_ports(client_port: int, peer_port: int) -> str:
