@@ -24,6 +24,7 @@ from bundlegen.output.public_files import write_metrics
 from bundlegen.record.schema import ChangeRecord
 from bundlegen.status.cluster_status import load_bundle_expiries
 from bundlegen.status.next_steps import Advisor
+from bundlegen.store.backup_state import get_backup_reminder
 from bundlegen.store.history import History
 from bundlegen.store.history_file import load_history
 from bundlegen.system import clock
@@ -58,6 +59,8 @@ def run(arguments: Arguments, console: Console) -> int:
         for contradiction in state.contradictions:
             console.warn(contradiction)
         _report(evidence, state, found, arguments, console)
+        if state.history and not state.contradictions and (reminder := get_backup_reminder(arguments.pki / cluster)):
+            console.info(reminder)
     return EXIT_OK if state.is_complete else VerificationError.exit_code
 
 

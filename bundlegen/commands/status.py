@@ -23,6 +23,7 @@ from bundlegen.status.changes import ChangeStatus, describe_changes
 from bundlegen.status.results import judge_history
 from bundlegen.steps import OpenStepOutput, convert_open_step_to_json, describe_open_step
 from bundlegen.store import discovery
+from bundlegen.store.backup_state import get_backup_reminder
 from bundlegen.store.snapshots import RestoreProof
 from bundlegen.system import clock
 from bundlegen.system.console import Console, get_terminal_width
@@ -56,6 +57,7 @@ class ClusterStatusOutput(TypedDict):
     ``missingFiles`` lists the files that the history needs and the store lacks, relative to the store.
     ``unmetPreconditions`` describes the earlier changes that a host lacks, although a built change needs them.
     ``lastProvenRestore`` is the most recent restore test that has passed, and whose receipt was imported.
+    ``needsBackup`` is true if the store has changed since ``bundlegen backup`` last saved it.
     ``changes`` has every change, oldest first. It is null unless the command line names the cluster.
     """
 
@@ -76,6 +78,7 @@ class ClusterStatusOutput(TypedDict):
     missingSteps: list[OpenStepOutput]
     unconfirmedSteps: list[OpenStepOutput]
     lastProvenRestore: RestoreProof | None
+    needsBackup: bool
     changes: list[ChangeStatus] | None
 
 
@@ -129,7 +132,9 @@ def run(arguments: Arguments, console: Console) -> int:
 
 def _load_status(pki: Path, name: str) -> ClusterStatus:
     with use_cluster_spec(name):
-        return cluster_status.load_cluster_status(pki, name)
+        status = cluster_status.load_cluster_status(pki, name)
+        is_sound = not (status.problem or status.contradiction)
+        return status._replace(backup_reminder=get_backup_reminder(pki / name)) if is_sound else status
 
 
 def _discover_clusters(pki: Path, console: Console) -> Sequence[str]:
@@ -229,6 +234,8 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime) -
         yield f"the cluster has no changes yet; {suggest(cluster.first_change_command)}"
         return
 
+    if cluster.backup_reminder:
+        yield cluster.backup_reminder
     yield from cluster.unmet_preconditions
     pending_hosts = [host for host in cluster.hosts if host.has_pending_renewal(until)]
     due_hosts = [host.host for host in cluster.hosts if host.first_expiry <= until and host not in pending_hosts]
@@ -321,6 +328,7 @@ def _build_cluster_json(
         "missingSteps": [convert_open_step_to_json(step) for step in cluster.open_steps.missing],
         "lastProvenRestore": _convert_restore_proof(cluster.restore_proof),
         "unconfirmedSteps": [convert_open_step_to_json(step) for step in cluster.open_steps.unconfirmed],
+        "needsBackup": cluster.backup_reminder is not None,
         "changes": [change.to_json_data() for change in _list_changes(cluster)] if is_named else None,
     }
 

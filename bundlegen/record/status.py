@@ -65,6 +65,7 @@ class ClusterStatus(NamedTuple):
         unmet_preconditions: What the receipts show to be lacking for a change that is built, each with its remedy.
         missing_files: The files that the history needs and the store lacks, relative to the store.
         restore_proof: The most recent restore test that has passed, if any.
+        backup_reminder: The reminder that the store has changed since its last backup, if it has.
         history: The history that all this was read from.
     """
 
@@ -87,6 +88,7 @@ class ClusterStatus(NamedTuple):
     unmet_preconditions: tuple[str, ...] = ()
     missing_files: tuple[str, ...] = ()
     restore_proof: RestoreProof | None = None
+    backup_reminder: str | None = None
     history: History | None = None
 
     @property

@@ -51,6 +51,7 @@ from tests.support.manual import (
     read_example,
     stay_in_directory,
 )
+from tests.support.prerequisites import require_command
 
 # These pages start without a specification, or with one that is not built yet. All others continue with a cluster that
 # has the defaults, like that of production.md.
@@ -168,6 +169,24 @@ def test_workstation_commands_of_page_succeed(name: str, request: pytest.Fixture
         run_pipeline(directory, list(list_pipeline_commands(yaml.safe_load(read_example("gitlab-ci.yml")))))
     for command in list_inline_commands(name):
         run_commands(build_cluster_with_host_keys(tmp_path) if "--stolen" in command else directory, command)
+
+
+def test_ansible_commands_verify_the_change_go_on_to_the_hosts_and_import(
+    running_cluster: Path, tmp_path: Path
+) -> None:
+    """No host can be reached here. tests/e2e/test_playbook.py rolls changes out."""
+    require_command("ansible-playbook")
+    directory = shutil.copytree(running_cluster, tmp_path / "here")
+    (directory / "bin/ssh").write_text("#!/bin/sh\nexit 255\n")
+    (directory / "bin/ssh").chmod(0o755)
+    merge_into_spec(directory / "cluster.yaml", "health: {timer: false}")
+    change = build_cluster_in_process(directory)
+    setup, inventory, commands = (block.text for block in read_code_blocks("pipeline.md", "Use Ansible"))
+    (directory / "inventory").write_text(inventory)
+    rollout, reconcile = commands.splitlines()
+    assert "UNREACHABLE" in run_commands(directory, f"{setup}LC_ALL=C.UTF-8 {rollout} < /dev/null || true")
+    write_receipts(change, directory / "receipts/prod-etcd")
+    assert "2-configure is complete" in run_commands(directory, reconcile)
 
 
 def write_receipts(change: Path, directory: Path) -> None:

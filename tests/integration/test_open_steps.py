@@ -196,7 +196,7 @@ def test_status_and_reconcile_agree_that_a_new_cluster_of_release_0_7_is_complet
     assert json.loads(site.attempt("status --json").stdout)["clusters"][0]["unconfirmedSteps"] == []
 
 
-def test_status_prints_only_its_table_during_a_year_with_unlisted_control_planes(site, tmp_path):
+def test_status_prints_no_open_step_during_a_year_with_unlisted_control_planes(site, tmp_path):
     hosts = {name: Host(tmp_path, name) for name in ("infra0", "infra1")}
     year = [
         ("build", 1, {}),
@@ -214,7 +214,8 @@ def test_status_prints_only_its_table_during_a_year_with_unlisted_control_planes
             host.install(site.output / change["change"])
             host.copy_receipts(site.path)
         mentions.append("Not confirmed" in site.run("reconcile cluster.yaml receipts"))
-        assert [line.split()[0] for line in site.run("status").splitlines()] == ["CLUSTER", "prod"]
+        lines = [line for line in site.run("status").splitlines() if line and "backup" not in line]
+        assert [line.split()[0] for line in lines] == ["CLUSTER", "prod"]
     assert mentions == [False, True, False, True, False, True]
 
 

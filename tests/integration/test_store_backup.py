@@ -25,6 +25,7 @@ from bundlegen.store.private_files import hold_lock
 from tests.support import manual
 from tests.support.builds import make_environment, make_spec_data, run_cli, write_spec
 from tests.support.cli import run_bundlegen, type_bundlegen
+from tests.support.enrollment import write_receipt
 from tests.support.prerequisites import require_command
 from tests.support.terminal import answer_prompts
 
@@ -79,6 +80,27 @@ def test_restored_backup_is_private_and_builds_the_same_change(site: Path, tmp_p
     assert {path.stat().st_mode & 0o077 for path in (tmp_path / "saved", *new.rglob("*"))} == {0}
     run_bundlegen(new, "build")
     assert read_tree(new / "out") == read_tree(site / "out")
+
+
+def test_commands_of_the_manual_back_up_and_restore_the_store(site: Path, tmp_path: Path) -> None:
+    environment = make_environment(BUNDLEGEN_BACKUP_PASSPHRASE_FILE=str(tmp_path / "passphrase"))
+    for section, directory in (("Back up the store", site), ("Restore the store", tmp_path / "new")):
+        _, *words = next(manual.read_code_blocks("backups.md", section)).text.replace("~", str(tmp_path)).split()
+        result = run_cli(directory, *words, env=environment)
+        assert result.returncode == 0, result.stderr
+    assert read_tree(tmp_path / "new/pki") == read_tree(site / "pki")
+
+
+def test_status_and_reconcile_say_when_the_store_has_changed_since_its_backup(site: Path) -> None:
+    reminder = "has changed since its last backup; run: bundlegen backup cluster.yaml"
+    back_up(site)
+    assert reminder not in type_bundlegen(site, "status")
+    write_receipt(site / "usb/receipt.json", site / "out/prod/create", "infra0")
+    for command in ("reconcile usb", "status"):
+        assert reminder in type_bundlegen(site, command)
+    back_up(site)
+    for command in ("reconcile usb", "status"):
+        assert "backup" not in type_bundlegen(site, command)
 
 
 def test_backup_opens_by_the_manual_without_bundlegen(

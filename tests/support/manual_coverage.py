@@ -29,6 +29,7 @@ class Coverage(NamedTuple):
     obstacle: str = ""
 
 
+_BACKUP = "integration/test_store_backup.py"
 _CONTROL_PLANES = "e2e/test_control_plane.py"
 _INSTALLATION = "packaging/test_install_page.py"
 _PACKAGE_INDEX = "it downloads from the package index"
@@ -36,7 +37,9 @@ _HOSTS = "it needs booted hosts of its own"
 _KUBE_BENCH = Coverage("e2e/test_hardening.py", obstacle="Debian does not package kube-bench")
 
 SECTIONS = {
-    ("backups.md", "What to back up"): Coverage("integration/test_printed_steps.py"),
+    ("backups.md", "Back up the store"): Coverage(_BACKUP),
+    ("backups.md", "Restore the store"): Coverage(_BACKUP, 2),
+    ("backups.md", "The format of a backup"): Coverage(_BACKUP),
     ("backups.md", "Copy snapshots off the host"): Coverage("shell/test_host_keys_page.py", 2),
     ("certificates.md", "Share a store"): Coverage("integration/test_store_in_git.py", 3),
     ("change-record.md", "Review a new release"): Coverage("integration/test_approval.py::test_diff_lists"),
@@ -50,7 +53,7 @@ SECTIONS = {
     (INSTALL_PAGE, "With pipx"): Coverage(_INSTALLATION, obstacle=_PACKAGE_INDEX),
     (INSTALL_PAGE, "From wheels, without internet access"): Coverage(_INSTALLATION, 2, _PACKAGE_INDEX),
     (INSTALL_PAGE, "As a single file"): Coverage("e2e/test_air_gap_guide.py", obstacle=_HOSTS),
-    ("pipeline.md", "Use Ansible"): Coverage("e2e/test_playbook.py", obstacle=_HOSTS),
+    ("pipeline.md", "Use Ansible"): Coverage("integration/test_manual.py::test_ansible_commands"),
     ("production.md", "3. Follow the printed steps"): Coverage("shell/test_printed.py::test_commands_for_a_member"),
     (PROTECTIONS_PAGE, PROTECTED_SECTION): Coverage("shell/test_host_keys_page.py", 2),
     (PROTECTIONS_PAGE, "Signatures"): Coverage("integration/test_manual.py::test_commands_that_create_a_signing_key"),
