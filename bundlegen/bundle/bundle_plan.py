@@ -15,8 +15,7 @@ from bundlegen.bundle.install_script import build_control_plane_script, build_im
 from bundlegen.bundle.items import PayloadItem, render_items
 from bundlegen.bundle.metadata import BundleMetadata, ChangePosition
 from bundlegen.layout import Role
-from bundlegen.pki import catalog
-from bundlegen.sealing import sealed_keys
+from bundlegen.pki import catalog, sealed_keys
 
 if TYPE_CHECKING:
     from bundlegen.bundle.render import Renderer

@@ -12,6 +12,7 @@ from pathlib import Path
 from bundlegen import layout
 from bundlegen.bundle.bundle_plan import plan_bundle
 from bundlegen.bundle.metadata import BundleMetadata, ChangePosition
+from bundlegen.bundle.payload_entries import build_carrier_entries
 from bundlegen.bundle.pieces import build_configuration_piece
 from bundlegen.bundle.render import Renderer
 from bundlegen.bundle.stub import MakeselfStub, format_bundle_label
@@ -20,9 +21,8 @@ from bundlegen.images.contents import find_common_architecture
 from bundlegen.output.directory import staging_directory
 from bundlegen.output.ownership import take_inventory
 from bundlegen.payload.downloads import Downloads, require_member_images
-from bundlegen.payload.entries import build_carrier_entries
-from bundlegen.payload.placement import index_images, list_items
 from bundlegen.plan.defaults import apply_defaults, with_containerd_defaults
+from bundlegen.plan.payload_placement import index_images, list_items
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.sections import Trust
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER

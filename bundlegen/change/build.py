@@ -12,7 +12,16 @@ from typing import NamedTuple
 from bundlegen import layout
 from bundlegen.bundle.entry import sha256
 from bundlegen.bundle.stub import MakeselfStub
-from bundlegen.change import ca_keys, correction, messages, regeneration, restore_test, saved_stub
+from bundlegen.change import (
+    ca_keys,
+    change_codes,
+    correction,
+    messages,
+    regeneration,
+    restore_test,
+    saved_stub,
+    sealed_snapshot,
+)
 from bundlegen.change.certificates import obtain_certificates
 from bundlegen.change.contents import write_change_files
 from bundlegen.change.history_entry import make_history_entry
@@ -30,7 +39,6 @@ from bundlegen.plan.hints import list_cancellation_warnings
 from bundlegen.plan.planner import require_snapshot
 from bundlegen.record import files
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.sealing import change_codes, sealed_snapshot
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store

@@ -15,9 +15,9 @@ from bundlegen.bundle.bundle_plan import (
 )
 from bundlegen.bundle.entry import BundleEntry
 from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition, Lineage
+from bundlegen.bundle.payload_entries import build_carrier_entries
 from bundlegen.bundle.render import Renderer
 from bundlegen.payload.change_payload import ChangePayload
-from bundlegen.payload.entries import build_carrier_entries
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
 from bundlegen.plan.model import HostPlan, Plan

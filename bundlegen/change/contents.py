@@ -21,14 +21,15 @@ from bundlegen.change.earlier_secrets import find_earlier_secrets
 from bundlegen.change.history_comparison import describe_previous_change
 from bundlegen.change.identity import Identity, describe_identity, identify_change, trace_lineages
 from bundlegen.change.model import BuildPlan, ProgressCallback
+from bundlegen.change.sealed_snapshot import write_sealed_snapshot
 from bundlegen.diff.baseline import Baseline
 from bundlegen.errors import VerificationError
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.payload.change_payload import ChangePayload, pack_payload
-from bundlegen.payload.stored import StoredPayload
 from bundlegen.pki import catalog
 from bundlegen.pki.certinfo import describe_pem
 from bundlegen.pki.signatures import sign_checksums
+from bundlegen.plan.code_choice import choose_code_numbers, list_asking_hosts
 from bundlegen.plan.host_keys import classify_key_reuse
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import bootstrap_settings_by_member
@@ -44,13 +45,12 @@ from bundlegen.record.schema import (
     RecordMember,
     RecordPayloadFile,
 )
-from bundlegen.sealing.code_choice import choose_code_numbers, list_asking_hosts
-from bundlegen.sealing.sealed_snapshot import write_sealed_snapshot
 from bundlegen.spec.model import HostSpec
 from bundlegen.store import signing_keys
 from bundlegen.store.entries import EarlierBuild
 from bundlegen.store.snapshots import SealedSnapshot
 from bundlegen.store.store import IssuedCertificates, Store
+from bundlegen.store.stored_payload import StoredPayload
 from bundlegen.system.files import MAX_KEY_FILE_BYTES, read_small_file
 from bundlegen.system.text import truncate_list
 from bundlegen.system.threads import map_ahead, open_thread_pool

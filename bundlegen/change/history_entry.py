@@ -5,10 +5,10 @@ from __future__ import annotations
 from datetime import datetime
 
 from bundlegen import layout
+from bundlegen.plan.code_choice import choose_code_numbers
 from bundlegen.plan.model import Plan
 from bundlegen.record.further_steps import list_further_steps
 from bundlegen.record.schema import ChangeRecord, RecordHost
-from bundlegen.sealing.code_choice import choose_code_numbers
 from bundlegen.spec import canonical
 from bundlegen.store.entries import BundleChecksums, HistoryEntry, NamedAddress, Request
 from bundlegen.store.store import IssuedCertificates

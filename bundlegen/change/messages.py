@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator
 
 from bundlegen import layout
-from bundlegen.change import protections, regeneration
+from bundlegen.change import change_codes, protections, regeneration
 from bundlegen.change.exposed_ca import get_bundled_ca_key_host
 from bundlegen.change.model import BuildPlan
 from bundlegen.change.pending_defaults import list_pending_default_notes
@@ -17,7 +17,6 @@ from bundlegen.plan.binaries import list_downgrade_warnings
 from bundlegen.plan.host_keys import list_key_warnings
 from bundlegen.plan.preconditions import list_precondition_warnings
 from bundlegen.record.bundle_commands import format_installed_command
-from bundlegen.sealing import change_codes
 from bundlegen.spec.advisories import list_version_warnings
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.system import clock

@@ -10,10 +10,10 @@ from typing import TypeAlias
 from bundlegen.change.amendment import Amendment
 from bundlegen.change.inputs import BuildSettings, Inputs
 from bundlegen.change.restored_snapshot import SnapshotReview
+from bundlegen.change.sealed_snapshot import SnapshotSource
 from bundlegen.output.ownership import Build
 from bundlegen.payload.change_payload import ChangePayload
 from bundlegen.plan.model import Plan
-from bundlegen.sealing.sealed_snapshot import SnapshotSource
 from bundlegen.store.history import History
 
 ProgressCallback: TypeAlias = Callable[[str, int, int], None]

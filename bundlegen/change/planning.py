@@ -6,13 +6,23 @@ from dataclasses import replace
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.change import ca_keys, correction, exposed_ca, leftovers, protections, regeneration, repetition
+from bundlegen.change import (
+    ca_keys,
+    change_codes,
+    correction,
+    exposed_ca,
+    leftovers,
+    protections,
+    regeneration,
+    repetition,
+)
 from bundlegen.change.amendment import Amendment, plan_amendment
 from bundlegen.change.inputs import Inputs
 from bundlegen.change.model import BuildPlan
 from bundlegen.change.rejection import require_accepted_signature
 from bundlegen.change.restore_test import add_tested_keys
 from bundlegen.change.restored_snapshot import review_snapshot
+from bundlegen.change.sealed_snapshot import find_snapshot_source, seals_snapshot
 from bundlegen.change.signing_key import find_accepted_key
 from bundlegen.change.store_facts import load_store_facts
 from bundlegen.change.workstation_keys import load_workstation_keys
@@ -32,8 +42,6 @@ from bundlegen.plan.planner import plan_change
 from bundlegen.plan.preconditions import require_preconditions
 from bundlegen.plan.procedure import get_signing_trust
 from bundlegen.record import files
-from bundlegen.sealing import change_codes
-from bundlegen.sealing.sealed_snapshot import find_snapshot_source, seals_snapshot
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.store.entries import FIRST_CHANGE_NUMBER, Request
 from bundlegen.store.history import History

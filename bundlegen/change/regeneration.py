@@ -13,14 +13,14 @@ from pathlib import Path
 from bundlegen import __version__, layout
 from bundlegen.change.inputs import Inputs
 from bundlegen.output.ownership import has_bundles
-from bundlegen.payload.placement import list_items
-from bundlegen.payload.stored import StoredArchive
 from bundlegen.plan.model import Plan
+from bundlegen.plan.payload_placement import list_items
 from bundlegen.plan.request import strip_change_selection
 from bundlegen.reader.bundle_file import Bundle, read_bundle
 from bundlegen.record.files import load_change_record
 from bundlegen.store.entries import EarlierBuild, HistoryEntry, Request
 from bundlegen.store.store import IssuedCertificates
+from bundlegen.store.stored_payload import StoredArchive
 from bundlegen.system.files import MAX_KEY_FILE_BYTES, file_sha256, read_small_file
 from bundlegen.verify.signature import read_valid_signature
 

@@ -12,14 +12,14 @@ from bundlegen.change.model import BuildPlan
 from bundlegen.errors import ConflictError, StoreError
 from bundlegen.output.directory import require_directory, require_free_names
 from bundlegen.output.ownership import take_inventory
-from bundlegen.payload.placement import list_items
-from bundlegen.payload.stored import StoredPayload
 from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.outcome import can_be_replaced
+from bundlegen.plan.payload_placement import list_items
 from bundlegen.plan.request import format_options, lacks_required_signature, strip_change_selection
 from bundlegen.store import signing_keys
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.passphrases import MissingPassphraseError
+from bundlegen.store.stored_payload import StoredPayload
 from bundlegen.system.files import file_sha256
 
 

@@ -21,7 +21,6 @@ from bundlegen.host_files import enrollment_import
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.output.directory import require_output_outside_store
 from bundlegen.payload.downloads import read_downloads
-from bundlegen.payload.stored import StoredArchive
 from bundlegen.pki.host_keys import fingerprint_key_set
 from bundlegen.plan.host_keys import list_host_keys
 from bundlegen.record.visit import name_drive_directory
@@ -32,6 +31,7 @@ from bundlegen.store import history_file, signing_keys
 from bundlegen.store.entries import HistoryEntry, Request
 from bundlegen.store.history import History
 from bundlegen.store.store import load_recorded_specs
+from bundlegen.store.stored_payload import StoredArchive
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.files import get_path_variable

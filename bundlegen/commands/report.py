@@ -15,13 +15,13 @@ from bundlegen.errors import EXIT_OK, SpecError
 from bundlegen.host_files.enroll_script import list_signature_warnings, write_enroll_script
 from bundlegen.output.directory import require_output_outside_store
 from bundlegen.payload.downloads import read_downloads
-from bundlegen.payload.stored import StoredArchive
 from bundlegen.record.visit import name_drive_directory
 from bundlegen.spec.load import load_spec
 from bundlegen.spec.model import Cluster
 from bundlegen.steps import OperatorStep, format_steps
 from bundlegen.store import history_file, signing_keys
 from bundlegen.store.store import load_recorded_specs
+from bundlegen.store.stored_payload import StoredArchive
 from bundlegen.system import clock
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command

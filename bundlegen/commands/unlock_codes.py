@@ -15,8 +15,7 @@ from bundlegen.commands.arguments import Arguments
 from bundlegen.commands.dispatch import run_and_report
 from bundlegen.errors import EXIT_OK, StoreError, UsageError
 from bundlegen.layout import BUNDLE_SUFFIX, CHECKSUMS_FILE, MODE_SECRET
-from bundlegen.sealing import unlock_codes
-from bundlegen.store import history_file
+from bundlegen.store import history_file, unlock_codes
 from bundlegen.store.history import History
 from bundlegen.system.console import Console, UrgentWarning
 from bundlegen.system.files import write_new_file

@@ -23,12 +23,12 @@ from bundlegen.bundle.stub import MakeselfStub
 from bundlegen.images.contents import find_common_architecture
 from bundlegen.output.directory import staging_directory
 from bundlegen.output.ownership import take_inventory
-from bundlegen.payload.placement import index_images, list_items
-from bundlegen.payload.stored import StoredArchive
 from bundlegen.pki.signatures import sign_checksums
+from bundlegen.plan.payload_placement import index_images, list_items
 from bundlegen.record.builder import render_checksums
 from bundlegen.spec.model import Cluster
 from bundlegen.store.signing_keys import SigningKeys
+from bundlegen.store.stored_payload import StoredArchive
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.verify import signature
 

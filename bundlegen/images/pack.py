@@ -6,11 +6,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.payload_entries import build_item_entry
 from bundlegen.bundle.pieces import PayloadPiece, write_image_piece
 from bundlegen.errors import OutputError
 from bundlegen.images import archive
 from bundlegen.layout import Compressor
-from bundlegen.payload.entries import build_item_entry
 
 
 def compress_archives(

@@ -9,19 +9,20 @@ from pathlib import Path
 
 from bundlegen.binaries.downloads import format_download_remedy
 from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.payload_entries import measure_payload_file
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import ConflictError, SpecError, UsageError
 from bundlegen.images import required
 from bundlegen.images.contents import find_common_architecture
 from bundlegen.layout import DEFAULT_COMPRESSOR
 from bundlegen.output.directory import StagingDirectory
-from bundlegen.payload import payload_file, placement
+from bundlegen.payload import payload_file
 from bundlegen.payload.downloads import Downloads, add_advice, require_member_images
-from bundlegen.payload.entries import measure_payload_file
-from bundlegen.payload.stored import StoredArchive, StoredFile, StoredPayload
+from bundlegen.plan import payload_placement
 from bundlegen.plan.hints import format_correction_hint
 from bundlegen.plan.model import Plan
 from bundlegen.plan.recorded_spec import load_recorded_cluster
+from bundlegen.store.stored_payload import StoredArchive, StoredFile, StoredPayload
 from bundlegen.system.invocation import SPEC, Command
 
 
@@ -39,7 +40,7 @@ class ChangePayload:
         lacks_file: Whether the steps must ask for the shared payload file, which the workstation could not write.
     """
 
-    plan: placement.PayloadPlan
+    plan: payload_placement.PayloadPlan
     downloads: Downloads
     archives: tuple[StoredArchive, ...] | None
     file: StoredFile | None
@@ -54,7 +55,7 @@ class ChangePayload:
 
     def get_architecture(self, items: Sequence[PayloadItem]) -> str:
         """Return the architecture of the images among ``items``, or an empty string if they suit several."""
-        images = placement.index_images(self.archives or ())
+        images = payload_placement.index_images(self.archives or ())
         return find_common_architecture({item.name: images[item.name] for item in items if not item.is_binary})
 
     def to_stored(self) -> StoredPayload | None:
@@ -89,7 +90,7 @@ def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool)
     request, existing, archives = plan.request, plan.existing_entry, downloads.archives
     if is_exact_rebuild and existing is not None and existing.payload is not None:
         archives = existing.payload.archives
-    payload_plan = placement.plan_payload(plan, archives or ())
+    payload_plan = payload_placement.plan_payload(plan, archives or ())
     omitted: frozenset[str] = frozenset()
     if _restores_existing_hosts(plan) and not request.embed_payload:
         omitted = _list_omitted_items(plan, payload_plan, downloads)
@@ -103,7 +104,9 @@ def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool)
     _require_effective_options(plan, payload)
     if plan.outcome.name == "regenerate":
         _require_recorded_archives(plan, archives)
-    has_bare_member = any(placement.is_bare_host(plan, name) for name in plan.hosts if name in plan.member_names)
+    has_bare_member = any(
+        payload_placement.is_bare_host(plan, name) for name in plan.hosts if name in plan.member_names
+    )
     needs_images = request.base or (has_bare_member and not _restores_existing_hosts(plan))
     # Without any archive, the hosts are expected to get their images in another way.
     if plan.cluster.binaries is not None and archives and needs_images and plan.outcome.may_issue:
@@ -111,7 +114,7 @@ def prepare_payload(plan: Plan, downloads: Downloads, *, is_exact_rebuild: bool)
     return payload
 
 
-def _lacks_shared_file(plan: Plan, payload_plan: placement.PayloadPlan, downloads: Downloads) -> bool:
+def _lacks_shared_file(plan: Plan, payload_plan: payload_placement.PayloadPlan, downloads: Downloads) -> bool:
     """Return whether a thin change has no shared payload file. A rebuild keeps the answer, and so the same record."""
     if not plan.request.thin:
         return False
@@ -144,7 +147,9 @@ def _restores_existing_hosts(plan: Plan) -> bool:
     )
 
 
-def _list_omitted_items(plan: Plan, payload_plan: placement.PayloadPlan, downloads: Downloads) -> frozenset[str]:
+def _list_omitted_items(
+    plan: Plan, payload_plan: payload_placement.PayloadPlan, downloads: Downloads
+) -> frozenset[str]:
     """Return the names of the items that the bundles cannot embed, or did not embed when they were first built."""
     items = [item for item in payload_plan.items if item.path in payload_plan.embedded_paths]
     existing = plan.existing_entry
@@ -155,7 +160,9 @@ def _list_omitted_items(plan: Plan, payload_plan: placement.PayloadPlan, downloa
     return frozenset(item.name for item in items).difference(*existing.payload.embedded.values())
 
 
-def _expect_on_hosts(payload_plan: placement.PayloadPlan, names: frozenset[str]) -> placement.PayloadPlan:
+def _expect_on_hosts(
+    payload_plan: payload_placement.PayloadPlan, names: frozenset[str]
+) -> payload_placement.PayloadPlan:
     by_host = {
         host: tuple(
             item._replace(place="host") if item.name in names and item.place == "bundle" else item for item in items
@@ -200,12 +207,12 @@ def _require_effective_options(plan: Plan, payload: ChangePayload) -> None:
         )
 
 
-def _find_recorded_file(plan: Plan, payload_plan: placement.PayloadPlan) -> StoredFile | None:
+def _find_recorded_file(plan: Plan, payload_plan: payload_placement.PayloadPlan) -> StoredFile | None:
     """Return the shared payload file of this or the previous change, if it has the same items."""
     for change in (plan.existing_entry, plan.prior_history.latest):
         if change is not None and change.payload is not None and change.payload.file is not None:
             cluster = load_recorded_cluster(change, plan.cluster)
-            if placement.list_items(cluster, change.payload.archives or ()) == payload_plan.items:
+            if payload_placement.list_items(cluster, change.payload.archives or ()) == payload_plan.items:
                 return change.payload.file
     return None
 
@@ -265,7 +272,7 @@ def list_payload_warnings(plan: Plan, payload: ChangePayload) -> Iterator[str]:
         expected = required.list_expected_images(cluster, downloads.images)
         for message in required.describe_missing_images(expected, downloads.images):
             yield f"{path}: images: {message}{remedy}"
-    elif cluster.binaries is not None and any(placement.is_bare_host(plan, name) for name in plan.hosts):
+    elif cluster.binaries is not None and any(payload_placement.is_bare_host(plan, name) for name in plan.hosts):
         message = "a host without a container runtime needs the images in its bundle"
         yield f"{path}: images: {message}; {format_download_remedy()}"
     for archive in () if downloads.parsed_archives is None else downloads.parsed_archives.unfit_for_podman:

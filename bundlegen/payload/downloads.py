@@ -20,13 +20,13 @@ from bundlegen.images import archive, pack, required
 from bundlegen.images.contents import Image, find_common_architecture
 from bundlegen.layout import DEFAULT_COMPRESSOR, Compressor
 from bundlegen.payload import salvage
-from bundlegen.payload.placement import describe_archive, get_recorded_payload, index_images, list_items
-from bundlegen.payload.stored import StoredArchive
+from bundlegen.plan.payload_placement import describe_archive, get_recorded_payload, index_images, list_items
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.pause_image import PAUSE_REPOSITORY, with_pause_repository
 from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.stored_payload import StoredArchive
 from bundlegen.system.threads import open_thread_pool
 
 

@@ -11,21 +11,21 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.payload_entries import PAYLOAD_FILE_INDEX, read_payload_file_blocks
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import SpecError, UsageError
 from bundlegen.layout import DEFAULT_COMPRESSOR, Compressor
 from bundlegen.output.directory import StagingDirectory, require_output_outside_store, staging_directory
 from bundlegen.output.ownership import make_obstacle_error
-from bundlegen.payload import placement
 from bundlegen.payload.downloads import Downloads, read_downloads
-from bundlegen.payload.entries import PAYLOAD_FILE_INDEX, read_payload_file_blocks
-from bundlegen.payload.stored import StoredFile
+from bundlegen.plan import payload_placement
 from bundlegen.plan.decision import require_change
 from bundlegen.plan.recorded_spec import load_recorded_cluster
 from bundlegen.spec.load import load_spec
 from bundlegen.store import history_file
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.store import load_recorded_specs
+from bundlegen.store.stored_payload import StoredFile
 from bundlegen.system.files import file_sha256, open_regular_file, translate_write_errors
 
 
@@ -51,7 +51,7 @@ def export_payload_file(
     if not items:
         subject = spec if change is None else change.name
         raise UsageError(f"{subject} has no binaries or images", hint="its bundles need no other file")
-    file = None if change is None else placement.get_recorded_payload(change).file
+    file = None if change is None else payload_placement.get_recorded_payload(change).file
     if os.path.lexists(path) and not _is_payload_file(path):
         raise make_obstacle_error([path])
     with staging_directory(path) as staging:
@@ -93,11 +93,11 @@ def _list_change_items(change: HistoryEntry | None, downloads: Downloads) -> tup
     cluster, archives = downloads.spec.cluster, downloads.archives
     if change is not None:
         cluster = load_recorded_cluster(change, cluster)
-        recorded = placement.get_recorded_payload(change).archives
+        recorded = payload_placement.get_recorded_payload(change).archives
         archives = archives if recorded is None else recorded
     if archives is None and downloads.error is not None:
         raise downloads.error
-    return placement.list_items(cluster, archives or ())
+    return payload_placement.list_items(cluster, archives or ())
 
 
 def stage_payload_file(

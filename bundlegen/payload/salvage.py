@@ -8,17 +8,17 @@ from pathlib import Path
 
 from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.payload_entries import measure_payload_file
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.errors import VerificationError
-from bundlegen.payload import verification
-from bundlegen.payload.entries import measure_payload_file
-from bundlegen.payload.placement import describe_archive
-from bundlegen.payload.stored import StoredArchive, StoredFile
+from bundlegen.plan.payload_placement import describe_archive
 from bundlegen.reader.bundle_file import Bundle, read_bundle
 from bundlegen.reader.piece_scan import read_piece
 from bundlegen.reader.unpack import PayloadContents, PayloadError
 from bundlegen.store.entries import HistoryEntry
+from bundlegen.store.stored_payload import StoredArchive, StoredFile
 from bundlegen.system.files import file_sha256
+from bundlegen.verify import check_payload
 
 
 def find_pieces(items: Collection[PayloadItem], cluster_output: Path, *, verify: bool) -> dict[str, PayloadPiece]:
@@ -56,7 +56,7 @@ def _list_pieces(cluster_output: Path) -> Iterator[tuple[str, str, PayloadPiece]
     """Yield the name, the content's checksum if known, and the piece of each item in the output directory."""
     for path in (cluster_output / layout.PAYLOAD_FILE, *sorted(cluster_output.glob(f"*/{layout.PAYLOAD_FILE}"))):
         with suppress(OSError, PayloadError):
-            yield from ((name, "", piece) for name, piece in verification.list_pieces(path))
+            yield from ((name, "", piece) for name, piece in check_payload.list_pieces(path))
     # Most bundles of a long history carry no item, so the largest come first.
     for path in sorted(cluster_output.glob(f"*/*{layout.BUNDLE_SUFFIX}"), key=lambda path: (-_get_size(path), path)):
         with suppress(VerificationError):

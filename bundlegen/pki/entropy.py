@@ -7,8 +7,8 @@ from typing import Final
 
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from bundlegen.pki import sealed_keys
 from bundlegen.pki.issuance import CURVES, RSA_BITS, PrivateKey
-from bundlegen.sealing import sealed_keys
 
 _SERIAL_BITS: Final = 63
 _TOKEN_BYTES: Final = 8

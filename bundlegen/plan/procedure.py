@@ -9,6 +9,7 @@ from bundlegen.bundle import member
 from bundlegen.bundle.bundle_plan import build_configuration_entries
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.render import Renderer
+from bundlegen.plan.code_choice import list_asking_hosts
 from bundlegen.plan.host_keys import classify_key_reuse
 from bundlegen.plan.model import HostPlan, Plan
 from bundlegen.procedure.outline import ANY_PART_NUMBER, BundleHost, Outline, OutlineHost
@@ -16,7 +17,6 @@ from bundlegen.procedure.registry import build_procedure
 from bundlegen.record.builder import list_host_images
 from bundlegen.record.bundle_commands import compute_verifier_checksum
 from bundlegen.record.procedure import Procedure
-from bundlegen.sealing.code_choice import list_asking_hosts
 from bundlegen.spec.model import Cluster
 from bundlegen.spec.sections import Trust
 

@@ -16,11 +16,11 @@ from typing import IO, Final
 from urllib.parse import urlsplit
 
 from bundlegen.errors import VerificationError
-from bundlegen.sealing.sealed_file import UnsealedSnapshot, open_unsealed
 from bundlegen.snapshot import kubernetes_keys, leases
 from bundlegen.snapshot.etcd_database import Database, DatabaseError, Entry, is_database
 from bundlegen.snapshot.keyspace import Keyspace
 from bundlegen.snapshot.packing import UNKNOWN_FORMAT_HINT, detect_packing
+from bundlegen.snapshot.sealed_file import UnsealedSnapshot, open_unsealed
 from bundlegen.store.snapshots import SnapshotMember, SnapshotSummary
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import sanitize_line, truncate_line

@@ -7,7 +7,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final, NamedTuple
 
-from bundlegen.sealing.sealed_file import FORMAT_LINE
+from bundlegen.snapshot.sealed_file import FORMAT_LINE
 from bundlegen.system import file_types
 from bundlegen.system.invocation import quote_path
 

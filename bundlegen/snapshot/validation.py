@@ -11,10 +11,10 @@ from bundlegen.errors import UsageError
 from bundlegen.kubernetes import parse_etcd_version
 from bundlegen.plan.request import DIGEST_PREFIX
 from bundlegen.record.bundle_commands import format_bundle_command
-from bundlegen.sealing.sealed_file import open_unsealed
 from bundlegen.snapshot import etcd_database
 from bundlegen.snapshot.contents import SECTOR_SIZE, hash_if_intact
 from bundlegen.snapshot.packing import UNKNOWN_FORMAT_HINT, detect_packing
+from bundlegen.snapshot.sealed_file import open_unsealed
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 

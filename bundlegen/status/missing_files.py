@@ -14,8 +14,7 @@ from bundlegen.errors import MissingFilesError
 from bundlegen.pki.catalog import host_cert_requests
 from bundlegen.pki.issuance import request_digest
 from bundlegen.plan.recorded_spec import parse_recorded_spec
-from bundlegen.sealing import unlock_codes
-from bundlegen.store import authorities, generated_ca, key_pairs, signing_keys
+from bundlegen.store import authorities, generated_ca, key_pairs, signing_keys, unlock_codes
 from bundlegen.store.entries import HistoryEntry
 from bundlegen.store.history import History
 from bundlegen.store.private_files import LEDGER_FILE

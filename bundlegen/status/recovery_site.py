@@ -22,7 +22,6 @@ from bundlegen.plan.host_keys import classify_key_reuse, list_host_keys
 from bundlegen.plan.recorded_spec import list_host_differences, load_recorded_cluster
 from bundlegen.recovery.inputs.changes import compute_key_ids, list_edited_fields, plan_details, summarize_changes
 from bundlegen.recovery.inputs.site import CaState, ChangeDetails, Site, SourceText
-from bundlegen.sealing.unlock_codes import find_lost_codes
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.status.cluster_status import find_first_expiry
@@ -32,6 +31,7 @@ from bundlegen.store.history import History
 from bundlegen.store.passphrases import get_passphrases
 from bundlegen.store.private_files import STORE_JSON, read_private_file, require_private_dir
 from bundlegen.store.store_json import StoreInfo
+from bundlegen.store.unlock_codes import find_lost_codes
 from bundlegen.store.ways_out import format_before_rebuild
 
 

@@ -14,11 +14,11 @@ from typing import Annotated, Any, Final, Literal, TypeAlias
 from pydantic import AwareDatetime, Field
 from pydantic.json_schema import SkipJsonSchema
 
-from bundlegen.payload.stored import StoredPayload
 from bundlegen.pki.signatures import KEY_PATTERN
 from bundlegen.store.field_types import Sha256
 from bundlegen.store.formats import HISTORY_FORMAT
 from bundlegen.store.snapshots import RestoredSnapshot, SealedSnapshot
+from bundlegen.store.stored_payload import StoredPayload
 from bundlegen.system.json_model import JsonModel
 
 FIRST_CHANGE_NUMBER: Final = 1

@@ -14,14 +14,13 @@ from typing_extensions import TypedDict
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
-from bundlegen.payload import verification
 from bundlegen.reader.attachments import Attachments, is_zip_archive, open_attachments
 from bundlegen.reader.bundle_file import read_bundle
 from bundlegen.reader.change_files import is_change_directory
 from bundlegen.reader.system_files import is_system_file
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import format_table, pluralize, sanitize_line, truncate_list
-from bundlegen.verify import origin, secret_scan
+from bundlegen.verify import check_payload, origin, secret_scan
 from bundlegen.verify.check_bundle import KeyState
 from bundlegen.verify.key_audit import AuditedKey, BundleKeys, find_shared_keys, index_private_keys, list_bundle_keys
 from bundlegen.verify.origin import OriginCheck
@@ -154,7 +153,7 @@ def _audit_tree(attachments: Attachments, origins: OriginCheck, audit: Audit) ->
 
 
 def _find_secret(path: Path, name: str) -> str:
-    is_payload = path.name == layout.PAYLOAD_FILE and not any(verification.check_payload_file(path.parent, []))
+    is_payload = path.name == layout.PAYLOAD_FILE and not any(check_payload.check_payload_file(path.parent, []))
     return "" if is_payload else secret_scan.find_secret(path, name)
 
 

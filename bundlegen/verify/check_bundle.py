@@ -12,13 +12,12 @@ from bundlegen import __version__, layout, releases
 from bundlegen.bundle import conf
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.entry import BundleEntry
-from bundlegen.pki import catalog, pkcs8
+from bundlegen.pki import catalog, pkcs8, sealed_keys
 from bundlegen.pki.certinfo import CertInfo
 from bundlegen.pki.issuance import key_algorithm
 from bundlegen.pki.validation import find_certificate_mismatches, has_same_subject_and_key
 from bundlegen.reader import certs, known_scripts
 from bundlegen.reader.bundle_file import Bundle, ManifestLine, parse_bundle_conf
-from bundlegen.sealing import sealed_keys
 from bundlegen.store.formats import is_newer_version
 from bundlegen.system.text import format_timestamp, pluralize
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH, CA_KEY_PATH, reconstruct_bundle_plan

@@ -10,13 +10,12 @@ from typing import Any
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
-from bundlegen.payload import verification
 from bundlegen.reader.bundle_file import Bundle, UnsupportedFormatError, read_bundle
 from bundlegen.reader.change_files import ChangeFiles, VerifyFinding
 from bundlegen.record.builder import list_missing_images
 from bundlegen.spec import canonical
 from bundlegen.spec.canonical import CanonicalSpec
-from bundlegen.verify import check_bundle, check_record, key_audit, shared_images
+from bundlegen.verify import check_bundle, check_payload, check_record, key_audit, shared_images
 from bundlegen.verify.check_bundle import BundleCheckResult
 from bundlegen.verify.reconstruct import CA_CERTIFICATE_PATH
 from bundlegen.verify.result import CheckOptions
@@ -110,7 +109,7 @@ def _check_optional_files(files: ChangeFiles, bundles: list[Bundle], options: Ch
     # The record has no checksum if the workstation has never had all the items at once.
     has_checksum = present.get(layout.PAYLOAD_FILE, {}).get("sha256")
     if layout.PAYLOAD_FILE not in altered and (options.regenerates != "never" or not has_checksum):
-        yield from verification.check_payload_file(files.directory, bundles)
+        yield from check_payload.check_payload_file(files.directory, bundles)
 
 
 def _discard_file_contents(result: BundleCheckResult, specifications: dict[object, CanonicalSpec]) -> BundleCheckResult:

@@ -17,6 +17,7 @@ from pydantic import ValidationError
 from bundlegen import __version__, layout
 from bundlegen.bundle.bundle_plan import BundlePlan
 from bundlegen.bundle.member import BootstrapConfig
+from bundlegen.pki import sealed_keys
 from bundlegen.plan.operations import registry
 from bundlegen.procedure.registry import add_procedure
 from bundlegen.reader import certs, known_scripts
@@ -25,7 +26,6 @@ from bundlegen.reader.change_files import ChangeFiles, UnreadableFileError, Veri
 from bundlegen.record import builder, render, schema
 from bundlegen.record.files import describe_invalid_record
 from bundlegen.record.schema import ChangeRecord, RecordHost
-from bundlegen.sealing import sealed_keys
 from bundlegen.system.text import truncate_list
 from bundlegen.verify import ca_rotation
 from bundlegen.verify.check_bundle import BundleCheckResult

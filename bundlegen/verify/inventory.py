@@ -9,13 +9,12 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen import layout
-from bundlegen.payload import verification
 from bundlegen.reader.change_files import ChangeFiles, VerifyFinding, is_split_part
 from bundlegen.reader.system_files import is_drive_index, is_system_file
 from bundlegen.record.receipts import ReceiptFile, parse_receipt
 from bundlegen.system.file_types import decode_text
 from bundlegen.system.files import file_sha256, read_small_file
-from bundlegen.verify import secret_scan
+from bundlegen.verify import check_payload, secret_scan
 from bundlegen.verify.result import CheckResult
 
 _MAX_FILES: Final = 100_000
@@ -67,7 +66,7 @@ def check_neighbors(result: CheckResult, file: Path) -> None:
             result.findings.append(VerifyFinding(str(file.parent), "contains too many files"))
             return
         name = os.path.relpath(path, file.parent)
-        is_payload = name == layout.PAYLOAD_FILE and not any(verification.check_payload_file(file.parent, []))
+        is_payload = name == layout.PAYLOAD_FILE and not any(check_payload.check_payload_file(file.parent, []))
         # The hosts write their answers next to the script.
         is_answer = result.is_script and path.name.endswith((layout.ENROLLMENT_SUFFIX, layout.REPORT_SUFFIX))
         if path.is_symlink():

@@ -24,11 +24,11 @@ from bundlegen.bundle.entry import BundleEntry
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.member import BootstrapConfig, peer_url
 from bundlegen.bundle.metadata import BundleMetadata, CertificateDates, ChangePosition, TestedKeys
+from bundlegen.bundle.payload_entries import build_carrier_entries
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.bundle.render import Renderer
 from bundlegen.images import contents
 from bundlegen.images.contents import Image
-from bundlegen.payload.entries import build_carrier_entries
 from bundlegen.pki import catalog
 from bundlegen.pki.validation import issue_time
 from bundlegen.plan.operations import registry

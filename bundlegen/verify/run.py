@@ -15,7 +15,6 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.errors import VerificationError
-from bundlegen.payload import verification
 from bundlegen.reader.attachments import Attachments, join_parts, open_attachments
 from bundlegen.reader.bundle_file import EnrollScriptError, UnsupportedFormatError
 from bundlegen.reader.change_files import ChangeFiles, VerifyFinding, is_change_directory, load_change_files
@@ -23,7 +22,7 @@ from bundlegen.reader.system_files import is_system_file
 from bundlegen.system.invocation import quote_path
 from bundlegen.system.prose import mark_command
 from bundlegen.system.text import format_timestamp
-from bundlegen.verify import check_directory, inventory, origin, shared_images
+from bundlegen.verify import check_directory, check_payload, inventory, origin, shared_images
 from bundlegen.verify.check_bundle import BundleCheckResult, list_certificates
 from bundlegen.verify.origin import Origin, OriginCheck
 from bundlegen.verify.reconstruct import CA_KEY_PATH
@@ -172,7 +171,7 @@ def _check_file(result: CheckResult, path: Path, origins: OriginCheck, options: 
     result.findings += (VerifyFinding(name, message, "unproven") for message in check.unproven)
     if options.regenerates != "never":
         result.findings += shared_images.check_images_file(files, bundle)
-        result.findings += verification.check_payload_file(directory, [bundle]) if bundle.is_thin else ()
+        result.findings += check_payload.check_payload_file(directory, [bundle]) if bundle.is_thin else ()
     if CA_KEY_PATH in bundle.destinations:
         result.findings.append(VerifyFinding(name, "contains the CA private key", "warning"))
 

@@ -11,8 +11,8 @@ from contextlib import suppress
 from pathlib import Path
 from typing import IO, Final
 
+from bundlegen.pki import sealed_keys
 from bundlegen.reader.system_files import is_drive_index, is_system_file
-from bundlegen.sealing import sealed_keys
 from bundlegen.system.file_types import detect_compression
 from bundlegen.system.files import open_regular_file
 from bundlegen.system.text import format_size

@@ -13,7 +13,7 @@ from cryptography import x509
 
 from bundlegen import layout
 from bundlegen.kubernetes import NEWEST_MINOR
-from bundlegen.sealing.sealed_keys import parse_unlock_code
+from bundlegen.pki.sealed_keys import parse_unlock_code
 from tests.support.builds import build_cluster_in_process as build
 from tests.support.builds import (
     find_unlock_code,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from bundlegen.sealing.sealed_keys import parse_unlock_code
+from bundlegen.pki.sealed_keys import parse_unlock_code
 from tests.support.builds import build_cluster_in_process as build
 from tests.support.builds import (
     call_main,

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.record.visit import name_drive_directory
-from bundlegen.sealing.unlock_codes import read_unlock_codes
+from bundlegen.store.unlock_codes import read_unlock_codes
 from tests.support.builds import make_spec_data, read_tree, write_spec
 from tests.support.cli import run_bundlegen
 from tests.support.enrollment import write_receipt

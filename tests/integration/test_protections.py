@@ -8,7 +8,7 @@ from unittest import mock
 import pytest
 
 from bundlegen import layout
-from bundlegen.sealing import sealed_keys
+from bundlegen.pki import sealed_keys
 from tests.support.builds import read_tree
 from tests.support.etcd_database import make_snapshot
 from tests.support.hints import write_external_ca

@@ -18,9 +18,9 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from bundlegen import layout
 from bundlegen.errors import StoreError
+from bundlegen.pki import sealed_keys
 from bundlegen.pki.issuance import key_pem
 from bundlegen.reader.bundle_file import read_bundle
-from bundlegen.sealing import sealed_keys
 from tests.support.builds import (
     STANDALONE_BINARY,
     call_main,

@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives.asymmetric import ec, rsa
 
+from bundlegen.pki import sealed_keys
 from bundlegen.pki.issuance import PrivateKey, key_pem
-from bundlegen.sealing import sealed_keys
-from bundlegen.sealing.sealed_file import read_plain_snapshot, seal_snapshot
+from bundlegen.snapshot.sealed_file import read_plain_snapshot, seal_snapshot
 from tests.e2e.rig import conda_forge
 from tests.support.sealed_snapshots import unseal
 

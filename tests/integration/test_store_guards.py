@@ -12,12 +12,12 @@ import pytest
 from bundlegen.errors import StoreError
 from bundlegen.pki.catalog import NEW_CA, CaSelection, RequiredCertificates
 from bundlegen.pki.issuance import CertKeyPair, certificate_pem
-from bundlegen.sealing.unlock_codes import ensure_unlock_codes, list_code_files
 from bundlegen.spec.model import Cluster
 from bundlegen.store import ca_copies, discovery, history_file
 from bundlegen.store.entries import HostKeysEntry, StolenKeysEntry
 from bundlegen.store.history import History
 from bundlegen.store.store import IssuedCertificates, Store, require_pinned_ca_in_store
+from bundlegen.store.unlock_codes import ensure_unlock_codes, list_code_files
 from tests.support.pki import load_fixture_key, make_external_ca, make_pki_cluster
 from tests.support.planned_cluster import PlannedCluster, generate_public_keys
 

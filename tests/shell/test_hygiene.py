@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.bundle import stub
-from bundlegen.sealing import sealed_keys
+from bundlegen.pki import sealed_keys
 from tests.support.parametrization import LONG, mark_long_except_sample
 from tests.support.shell.image_baking import make_root_tree, run_bake, snapshot_tree
 from tests.support.shell.image_hygiene import PRIVATE_KEY_PEM, baked, baked_once, run_hygiene

@@ -5,8 +5,8 @@ import hashlib
 import pytest
 
 from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.payload_entries import read_payload_file_blocks
 from bundlegen.bundle.pieces import PayloadPiece
-from bundlegen.payload.entries import read_payload_file_blocks
 from tests.support.parametrization import LONG
 from tests.support.shell.bare_host import BINARY_DIR, describe_host, make_bare, with_binaries
 from tests.support.shell.change_payloads import THREE_MEMBERS, configure_payload, renew_payload, restore_payload

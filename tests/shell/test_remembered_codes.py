@@ -6,7 +6,7 @@ import json
 
 import pytest
 
-from bundlegen.sealing import sealed_keys
+from bundlegen.pki import sealed_keys
 from tests.support.fault_injection import interrupt_run
 from tests.support.parametrization import LONG
 from tests.support.shell.change_payloads import renew_payload, restore_payload

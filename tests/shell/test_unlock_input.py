@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from bundlegen.bundle.install_script import CALL, build_install_script
-from bundlegen.sealing import sealed_keys
+from bundlegen.pki import sealed_keys
 
 _RANDOM = random.Random(0)
 OTHERS = [sealed_keys.format_unlock_code(_RANDOM.getrandbits(sealed_keys.UNLOCK_CODE_BITS)) for _ in range(3000)]

@@ -19,10 +19,10 @@ from cryptography.hazmat.primitives.serialization import load_der_private_key
 
 from bundlegen import cli, layout
 from bundlegen.pki.issuance import key_pem
+from bundlegen.pki.sealed_keys import parse_unlock_code
 from bundlegen.reader import bundle_file
-from bundlegen.sealing.sealed_keys import parse_unlock_code
-from bundlegen.sealing.unlock_codes import get_change_code_numbers, get_current_code_numbers, read_unlock_codes
 from bundlegen.store import history_file
+from bundlegen.store.unlock_codes import get_change_code_numbers, get_current_code_numbers, read_unlock_codes
 from tests.support.prerequisites import DEFAULT_SIGNALS_PREFIX
 
 ROOT = Path(__file__).parents[2]

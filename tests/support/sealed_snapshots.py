@@ -7,7 +7,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from bundlegen.sealing.sealed_keys import parse_unlock_code
+from bundlegen.pki.sealed_keys import parse_unlock_code
 from bundlegen.system.resources import read_template
 
 _SCRIPT = """set -euo pipefail

@@ -22,30 +22,30 @@ LAYERS: dict[str, tuple[str, ...]] = {
     "cli": ("__main__", "cli"),
     "commands": ("commands", "commands.*"),
     "manual": ("manual", "manual.*"),
-    "change": ("change", "change.*", "sealing.change_codes", "sealing.sealed_snapshot"),
+    "change": ("change", "change.*"),
     "host_files": ("host_files", "host_files.*"),
     "status": ("status", "status.*"),
     "forks": ("forks", "forks.*"),
-    "payload": ("payload.change_payload", "payload.downloads", "payload.payload_file", "payload.salvage"),
-    "snapshot": ("snapshot", "snapshot.*", "sealing.sealed_file"),
+    "payload": ("payload", "payload.*"),
+    "snapshot": ("snapshot", "snapshot.*"),
     "output": ("output", "output.*"),
     "recovery": ("recovery", "recovery.*"),
-    "verify": ("verify", "verify.*", "payload.verification"),
+    "verify": ("verify", "verify.*"),
     "diff": ("diff", "diff.*"),
     "reader": ("reader", "reader.*"),
-    "plan": ("plan", "plan.*", "payload.placement", "sealing.code_choice"),
+    "plan": ("plan", "plan.*"),
     "procedure": ("procedure", "procedure.*"),
     "record": ("record", "record.*"),
     "packer": ("packer",),
     "binaries": ("binaries", "binaries.*"),
     "images": ("images", "images.*"),
-    "bundle": ("bundle", "bundle.*", "payload.entries"),
-    "store": ("store", "store.*", "payload.stored", "sealing.unlock_codes"),
-    "pki": ("pki", "pki.*", "sealing.sealed_keys"),
+    "bundle": ("bundle", "bundle.*"),
+    "store": ("store", "store.*"),
+    "pki": ("pki", "pki.*"),
     "spec": ("spec", "spec.*", "kubernetes", "releases", "upstream"),
     "steps": ("steps",),
     "system": ("system", "system.*"),
-    "base": ("bundlegen", "addresses", "durations", "errors", "layout", "payload", "sealing"),
+    "base": ("bundlegen", "addresses", "durations", "errors", "layout"),
 }
 RANK = {layer: rank for rank, layer in enumerate(reversed(LAYERS))}
 
@@ -59,7 +59,6 @@ IO_MODULES = (
     "status.*",
     "forks.*",
     "payload.*",
-    "sealing.*",
     "snapshot.*",
     "output.*",
     "diff.*",
@@ -71,6 +70,7 @@ IO_MODULES = (
     "binaries.sources",
     "images.archive",
     "images.pack",
+    "bundle.payload_entries",
     "bundle.pieces",
     "bundle.stub",
     "store.*",
@@ -93,10 +93,6 @@ IO_MODULES = (
 
 # Modules that match IO_MODULES but must be pure, because the planner uses them.
 PURE_EXCEPTIONS = (
-    "payload.placement",
-    "payload.stored",
-    "sealing.code_choice",
-    "sealing.sealed_keys",
     "store.compact_members",
     "store.entries",
     "store.field_types",
@@ -107,6 +103,7 @@ PURE_EXCEPTIONS = (
     "store.migration",
     "store.receipt_order",
     "store.snapshots",
+    "store.stored_payload",
     "store.ways_out",
 )
 
@@ -230,6 +227,17 @@ def test_no_module_imports_a_higher_layer() -> None:
 
 def test_there_are_no_import_cycles() -> None:
     assert find_cycle(build_import_graph()) == []
+
+
+def test_every_package_has_one_layer_so_the_packages_form_no_cycle() -> None:
+    layers: dict[str, set[str]] = {}
+    graph: dict[str, set[str]] = {}
+    for name, imported in build_import_graph().items():
+        package = name.partition(".")[0]
+        layers.setdefault(package, set()).add(get_layer(name))
+        graph.setdefault(package, set()).update({other.partition(".")[0] for other in imported} - {package})
+    assert {package: names for package, names in layers.items() if len(names) > 1} == {}
+    assert find_cycle(graph) == []
 
 
 def test_pure_modules_do_no_io() -> None:

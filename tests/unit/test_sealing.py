@@ -10,9 +10,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bundlegen.pki import pkcs8
+from bundlegen.pki import pkcs8, sealed_keys
 from bundlegen.pki.issuance import key_pem
-from bundlegen.sealing import sealed_keys
 
 numbers = st.integers(0, (1 << sealed_keys.UNLOCK_CODE_BITS) - 1)
 

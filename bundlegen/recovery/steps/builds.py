@@ -6,11 +6,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 
 from bundlegen import layout
+from bundlegen.plan.code_choice import choose_code_numbers
 from bundlegen.recovery.inputs.site import BundleFacts, CaState, Change, ChangeDetails
 from bundlegen.recovery.steps import file_runs
 from bundlegen.recovery.steps.machine_state import Machine
 from bundlegen.recovery.steps.runbook import Runbook
-from bundlegen.sealing.code_choice import choose_code_numbers
 from bundlegen.store.entries import Request
 from bundlegen.system.invocation import SPEC, Command
 

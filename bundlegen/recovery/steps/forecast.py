@@ -17,12 +17,12 @@ from bundlegen.errors import BundlegenError
 from bundlegen.pki import catalog
 from bundlegen.pki.host_keys import encode_public_key
 from bundlegen.pki.issuance import CURVES, RSA_BITS
+from bundlegen.plan.code_choice import choose_code_numbers, list_hosts_with_code
 from bundlegen.plan.facts import StoreFacts
 from bundlegen.plan.model import Plan
 from bundlegen.plan.planner import plan_change
 from bundlegen.plan.recorded_spec import drop_removed_control_planes, load_recorded_cluster
 from bundlegen.recovery.result import NoPlanError
-from bundlegen.sealing.code_choice import choose_code_numbers, list_hosts_with_code
 from bundlegen.spec import canonical, rules_hosts
 from bundlegen.spec.model import Cluster, HostSpec
 from bundlegen.store.entries import (

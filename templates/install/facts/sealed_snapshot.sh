@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# The sealed snapshot in a change directory. bundlegen/sealing/sealed_file.py describes its format.
+# The sealed snapshot in a change directory. bundlegen/snapshot/sealed_file.py describes its format.
 #
 # No signature covers that file, so it is untrusted until its decrypted content has the checksum in bundle.conf.
 

@@ -3,8 +3,8 @@
 import hashlib
 import io
 
-from bundlegen.sealing.sealed_file import read_plain_snapshot, seal_snapshot
-from bundlegen.sealing.sealed_keys import format_unlock_code
+from bundlegen.pki.sealed_keys import format_unlock_code
+from bundlegen.snapshot.sealed_file import read_plain_snapshot, seal_snapshot
 from tests.support.shell.change_payloads import restore_payload
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT
 from tests.support.shell.members import PEER_NAMES, kill_peers

@@ -1,6 +1,6 @@
 """Sealing of the keys in a test payload."""
 
-from bundlegen.sealing import sealed_keys
+from bundlegen.pki import sealed_keys
 
 CODE = sealed_keys.format_unlock_code(0x1234567890ABCDEF1234567890ABCDEF1)
 

@@ -13,8 +13,7 @@ from pathlib import Path
 from typing import Final
 
 from bundlegen.errors import StoreError
-from bundlegen.pki import entropy
-from bundlegen.sealing import sealed_keys
+from bundlegen.pki import entropy, sealed_keys
 from bundlegen.store.entries import FIRST_CODE
 from bundlegen.store.history import History
 from bundlegen.store.private_files import (

@@ -17,7 +17,7 @@ from bundlegen.errors import UsageError
 from bundlegen.output.directory import StagingDirectory
 from bundlegen.plan.model import Plan
 from bundlegen.plan.request import DIGEST_PREFIX
-from bundlegen.sealing.sealed_file import can_unseal, open_unsealed, read_plain_snapshot, seal_snapshot
+from bundlegen.snapshot.sealed_file import can_unseal, open_unsealed, read_plain_snapshot, seal_snapshot
 from bundlegen.store.history import History
 from bundlegen.store.snapshots import SealedSnapshot
 from bundlegen.system.files import file_sha256

@@ -12,7 +12,7 @@ from bundlegen.bundle.entry import BundleEntry, make_entry
 from bundlegen.bundle.items import PayloadItem
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.layout import Compressor
-from bundlegen.payload.stored import StoredFile
+from bundlegen.store.stored_payload import StoredFile
 
 PAYLOAD_FILE_INDEX: Final = "PIECES"
 """The file in the first piece of the shared payload file that lists the other pieces."""

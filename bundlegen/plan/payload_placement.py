@@ -13,12 +13,12 @@ from bundlegen.bundle.items import PayloadItem, Place
 from bundlegen.images import required
 from bundlegen.images.contents import Image, list_image_references, normalize_image_name
 from bundlegen.layout import Role
-from bundlegen.payload.stored import StoredArchive, StoredImage, StoredPayload
 from bundlegen.plan.model import Plan
 from bundlegen.plan.operations import registry
 from bundlegen.spec.model import Cluster
 from bundlegen.store.entries import HistoryEntry, Quirk, Request
 from bundlegen.store.history import History
+from bundlegen.store.stored_payload import StoredArchive, StoredImage, StoredPayload
 
 
 class PayloadPlan(NamedTuple):

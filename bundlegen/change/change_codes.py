@@ -9,9 +9,9 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from bundlegen.plan.code_choice import choose_code_numbers
 from bundlegen.plan.model import Plan
-from bundlegen.sealing import unlock_codes
-from bundlegen.sealing.code_choice import choose_code_numbers
+from bundlegen.store import unlock_codes
 from bundlegen.store.history import History
 from bundlegen.store.private_files import STORE_JSON
 from bundlegen.store.ways_out import format_missing_files_hint

@@ -26,8 +26,8 @@ from typing import IO, Final, NamedTuple, cast
 
 from cryptography.hazmat.primitives.ciphers import Cipher, CipherContext, algorithms, modes
 
-from bundlegen.sealing import unlock_codes
-from bundlegen.sealing.sealed_keys import parse_unlock_code
+from bundlegen.pki.sealed_keys import parse_unlock_code
+from bundlegen.store import unlock_codes
 from bundlegen.system.files import open_regular_file
 
 FORMAT_LINE: Final = b"bundlegen sealed snapshot 1\n"

@@ -11,9 +11,9 @@ from typing import Final
 
 from bundlegen import layout
 from bundlegen.bundle.items import PayloadItem
+from bundlegen.bundle.payload_entries import PAYLOAD_FILE_INDEX
 from bundlegen.bundle.pieces import PayloadPiece
 from bundlegen.images.contents import list_image_references
-from bundlegen.payload.entries import PAYLOAD_FILE_INDEX
 from bundlegen.reader.bundle_file import Bundle
 from bundlegen.reader.change_files import VerifyFinding
 from bundlegen.reader.image_index import parse_pieces_file
