@@ -249,10 +249,14 @@ def _find_mismatched_files(receipt: HostReceipt, host: RecordHost) -> Iterator[s
         # The host ran the bundle of another version, whose scripts and units the record does not describe.
         for path in layout.VERSION_DEPENDENT_FILES:
             installed_files.pop(path, None)
+    # The installer edits the static Pod manifest for later starts, and the peer certificate of a member of a new
+    # cluster until it may vote (templates/install/scratch/vote.sh). So their checksums may differ.
+    edited_paths = [layout.STATIC_POD_MANIFEST]
+    if receipt.change.rpartition("-")[2] in ("create", "restore"):
+        edited_paths.append(layout.pki_path("etcd/peer.crt"))
     for changed in receipt.changed:
         file = installed_files.get(changed.path)
-        # The installer edits the static Pod manifest for later starts, so its checksum may differ.
-        has_expected_content = changed.path == layout.STATIC_POD_MANIFEST or (file and changed.after == file.sha256)
+        has_expected_content = changed.path in edited_paths or (file and changed.after == file.sha256)
         if file and (not has_expected_content or changed.mode != file.mode):
             yield changed.path
 

@@ -76,6 +76,11 @@ def test_receipt_with_wrong_file_checksum_is_rejected_as_altered() -> None:
     assert list_rejections(result) == [("r0.json", "altered")]
 
 
+def test_receipt_of_a_new_member_that_has_no_vote_yet_is_accepted() -> None:
+    files = [{"path": "/etc/kubernetes/pki/etcd/peer.crt", "before": None, "after": "0" * 64, "mode": "0644"}]
+    assert reconcile(make_receipt_json(RECORD, changed=files)).hosts[0].state == "installed"
+
+
 @pytest.mark.parametrize(
     ("changes", "why"),
     [
