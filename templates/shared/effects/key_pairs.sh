@@ -43,8 +43,11 @@ switch_key_pairs() {
   for name in "${@:2}"; do
     ln -s -- "${PAIR_SWITCH}/.${name}.bundlegen" "${link}" && mv -fT -- "${link}" "${dir}/${name}" || return 1
   done
-  # ln -f is atomic (coreutils NEWS, 8.27), except in early uutils, whose mv cannot replace this link at all.
-  flush_paths "${dir}" && ln -sfT . "${dir}/${PAIR_SWITCH}" && flush_paths "${dir}"
+  link=${dir}/${PAIR_SWITCH}.new
+  flush_paths "${dir}" && ln -s . "${link}" || return 1
+  # The mv of early uutils cannot replace this link. Up to uutils 0.11, ln -f deletes it before it creates the new one.
+  mv -fT -- "${link}" "${dir}/${PAIR_SWITCH}" 2> /dev/null || ln -sfT . "${dir}/${PAIR_SWITCH}" || return 1
+  flush_paths "${dir}"
 }
 
 # Turns the links that a switch has made back into files, with the content that they lead to now.
@@ -54,12 +57,14 @@ finish_pair_switches() {
   local dir file
   for dir in "${ROOT}${CONF[PKI_DIR]}"{,/etcd}; do
     [[ -d ${dir}/${PREVIOUS_PAIRS} ]] || continue
+    # A run was killed between the two calls of such an ln.
+    [[ -L ${dir}/${PAIR_SWITCH} ]] || ln -s -- "${PREVIOUS_PAIRS}" "${dir}/${PAIR_SWITCH}" || return 1
     for file in "${dir}"/*.{crt,key}; do
       if [[ -L ${file} && ${file} -ef ${dir}/${PAIR_SWITCH}/.${file##*/}.bundlegen ]]; then
         mv -fT -- "${dir}/${PAIR_SWITCH}/.${file##*/}.bundlegen" "${file}" || return 1
       fi
     done
     flush_paths "${dir}"
-    rm -rf -- "${dir:?}/${PAIR_SWITCH}" "${dir:?}/${PREVIOUS_PAIRS}"
+    rm -rf -- "${dir:?}/${PAIR_SWITCH}"{.new,} "${dir:?}/${PREVIOUS_PAIRS}"
   done
 }
