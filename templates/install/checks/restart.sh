@@ -14,9 +14,11 @@ readonly INODE_RESERVE=100
 # the first problem is reported, because the directories usually share a file system.
 # Globals: METRIC_VALUES
 report_disk_space() {
-  local path existing_dir index size_kib free_kib inodes free_inodes used_kib quota problem hint data_free_mib=0
+  local path role existing_dir index size_kib free_kib inodes free_inodes used_kib quota problem hint data_free_mib=0
   local -a columns df_lines existing_dirs=()
   local -a paths=("${CONF[DATA_DIR]}" "${LOCAL_WAL_DIR}" /var/lib/kubelet "$(image_store_dir)" "${POD_LOGS}" /run)
+  # What each of those paths is for, which decides how much space it needs.
+  local -a roles=(data wal system system system run)
   for path in "${paths[@]}"; do
     find_nearest_existing_dir "${path}" existing_dir
     existing_dirs+=("${existing_dir}")
@@ -32,34 +34,35 @@ report_disk_space() {
   parse_number quota "$(read_quota)" || true
 
   for index in "${!paths[@]}"; do
+    path=${paths[index]} role=${roles[index]}
     read -r -a columns <<< "${df_lines[index + 1]}"
     parse_number size_kib "${columns[0]-}" || continue
     parse_number free_kib "${columns[1]-}" || continue
     # File systems that allocate inodes on demand report none.
     parse_number inodes "${columns[2]-}" || true
     parse_number free_inodes "${columns[3]-}" || true
-    if ((index == 0)); then
+    if [[ ${role} == data ]]; then
       data_free_mib=$((free_kib / 1024))
       METRIC_VALUES[data_disk_free_bytes]=$((free_kib * 1024))
     fi
-    problem="only $((free_kib / 1024)) MiB is free for ${paths[index]}"
+    problem="only $((free_kib / 1024)) MiB is free for ${path}"
     hint="Free up space or enlarge the file system. Never delete files in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
     hint+=$'\n'"To find large files: ${SUDO}du -axh \"\$(stat -c %m ${existing_dirs[index]})\" | sort -h | tail -n 20"
-    if ((index < 2 && free_kib < WAL_SEGMENT_KIB)); then
+    if [[ ${role} == @(data|wal) ]] && ((free_kib < WAL_SEGMENT_KIB)); then
       PROBLEM_CODE=disk-full fail_check \
         "the disk is full: ${problem}, and etcd exits if it cannot allocate 64 MiB" "${hint}"
-    elif [[ ${paths[index]} == /run ]] && ((free_kib < RUN_RESERVE_KIB)); then
+    elif [[ ${role} == run ]] && ((free_kib < RUN_RESERVE_KIB)); then
       PROBLEM_CODE=disk-full fail_check \
         "${problem}, which systemd and the container runtime need to start anything" "${hint}"
     elif ((inodes > 0 && free_inodes < INODE_RESERVE)); then
       hint="Delete unneeded files on that file system, but not in ${CONF[DATA_DIR]}/member or ${LOCAL_WAL_DIR}."
-      hint+=$'\n'"To find them: ${SUDO}du --inodes -x \$(stat -c %m ${paths[index]}) | sort -n | tail"
-      warn_about_next_start "only ${free_inodes} inodes are free for ${paths[index]}" "${hint}"
+      hint+=$'\n'"To find them: ${SUDO}du --inodes -x \$(stat -c %m ${path}) | sort -n | tail"
+      warn_about_next_start "only ${free_inodes} inodes are free for ${path}" "${hint}"
     elif ((free_kib < SYSTEM_RESERVE_KIB)); then
       warn_about_next_start "${problem}, so kubelet may be unable to restart etcd" "${hint}"
-    elif ((index == 0 && free_kib < DISK_RESERVE_KIB + used_kib)); then
+    elif [[ ${role} == data ]] && ((free_kib < DISK_RESERVE_KIB + used_kib)); then
       warn_check "${problem}, which is too little for etcd to defragment or receive its database" "${hint}"
-    elif ((index == 0 && free_kib < size_kib / 5 && free_kib < quota / 1024 - used_kib)); then
+    elif [[ ${role} == data ]] && ((free_kib < size_kib / 5 && free_kib < quota / 1024 - used_kib)); then
       warn_check "${problem}, so the disk would be full before the database reaches its quota" "${hint}"
     else
       continue
@@ -73,9 +76,9 @@ report_disk_space() {
 # the database and the WAL that are on disk.
 # Globals: METRIC_VALUES
 health_data() {
-  local reason path hint=''
+  local reason replaced_file hint=''
   METRIC_VALUES[data_replaced]=0
-  if path=$(find_lastingly_replaced_file); then
+  if replaced_file=$(find_lastingly_replaced_file); then
     METRIC_VALUES[data_replaced]=1
     hint=$(print_rescue_hint)$'\n'
   fi
@@ -84,10 +87,10 @@ health_data() {
   elif has_diverged_data; then
     PROBLEM_CODE=diverged record_verdict data failed \
       "etcd must not start here: its data differs from that of other members" "$(print_rejoin_hint)"
-  elif has_wal && [[ -n ${hint} ]]; then
-    PROBLEM_CODE=replaced-data PROBLEM_PATHS=${path} report_unusable_data_on_disk \
-      "${path} was deleted or replaced while etcd is running"
-  elif [[ ${NEXT_START_VERDICT} == failed ]] && has_wal && [[ $(print_wal_summary "${LOCAL_WAL_DIR}") == *true ]]; then
+  elif has_wal && [[ -n ${replaced_file} ]]; then
+    PROBLEM_CODE=replaced-data PROBLEM_PATHS=${replaced_file} report_unusable_data_on_disk \
+      "${replaced_file} was deleted or replaced while etcd is running"
+  elif [[ ${NEXT_START_VERDICT} == failed ]] && has_wal && is_wal_damaged "${LOCAL_WAL_DIR}"; then
     # Reading the WAL takes seconds, so only the gate and --before-reboot do it.
     report_unusable_data_on_disk "the WAL in ${LOCAL_WAL_DIR} is damaged"
   elif has_wal; then
@@ -96,6 +99,14 @@ health_data() {
     record_verdict data failed "etcd has no WAL in ${LOCAL_WAL_DIR}" \
       "Check that the data disk is mounted: findmnt ${CONF[DATA_DIR]}"
   fi
+}
+
+# Tests whether the end of a WAL is damaged.
+# Arguments: its directory.
+is_wal_damaged() {
+  local dir=$1 is_damaged
+  read -r _ _ _ is_damaged <<< "$(print_wal_summary "${dir}")"
+  [[ ${is_damaged} == true ]]
 }
 
 # Finds a replaced data file, as find_replaced_data_file does, but ignores a replacement that etcd itself is making.

@@ -17,17 +17,43 @@ check_snapshot() {
     report_data_from_other_snapshot
   elif [[ ${STARTING_DATA} == @(keep|move-back|stranded|spent|diverged) ]]; then
     pass_check_by_default snapshot "this member has already been restored from the snapshot"
-  elif is_snapshot_undecided && [[ ${VERB} == install ]]; then
-    fail_check "this bundle was built before the snapshot existed, so it needs the snapshot now" \
-      "Give every member the same file: $(print_bundle_command --snapshot FILE)"
+  elif [[ ${VERB} == install ]]; then
+    report_snapshot_for_install
   elif is_snapshot_undecided; then
     record_not_checked snapshot "the snapshot is needed only when the bundle runs" "To check one, add --snapshot FILE."
-  elif [[ ${VERB} == install ]] && find_likely_snapshot; then
+  else
+    case ${VERB} in
+      stop) report_snapshot_for_stop ;;
+      prepare) verify_snapshot unseals-now optional ;;
+      *) verify_snapshot stays-sealed required ;;
+    esac
+  fi
+}
+
+# Records the verdict for an install, which reads the files only if it has to choose among several.
+report_snapshot_for_install() {
+  if is_snapshot_undecided; then
+    fail_check "this bundle was built before the snapshot existed, so it needs the snapshot now" \
+      "Give every member the same file: $(print_bundle_command --snapshot FILE)"
+  elif find_likely_snapshot; then
     sanitize_line "${SNAPSHOT_FILE}"
     pass_check_by_default snapshot "${SANITIZED_LINE} is usable, and is verified before anything is changed"
   else
-    verify_snapshot
+    verify_snapshot unseals-now required
   fi
+}
+
+# Records the verdict for `stop`, which only a snapshot that is present and unusable can keep from going ahead.
+report_snapshot_for_stop() {
+  local file
+  local -a candidates
+  list_snapshot_candidates candidates
+  for file in "${candidates[@]}"; do
+    if [[ -n $(describe_unusable_snapshot "${file}" '') ]] && report_if_snapshot "${file}"; then
+      return 0
+    fi
+  done
+  record_not_checked snapshot "the snapshot is needed only after all members have stopped" "The restore verifies it."
 }
 
 # Lists the plain files that may be the snapshot, the likeliest first.
@@ -71,49 +97,28 @@ find_likely_snapshot() {
   has_snapshot_size "${SNAPSHOT_FILE}" && [[ -z $(describe_unsuitable_snapshot "${SNAPSHOT_FILE}" '') ]]
 }
 
-# Finds the snapshot by its checksum, and records the verdict of the snapshot check. Both checksums of a file are
-# computed at the same time.
+# Finds the snapshot by its checksum, or else selects the sealed one, and records the verdict.
+# Arguments: `unseals-now` if this run goes on to unseal and verify a sealed snapshot, or `stays-sealed`; `required`,
+#   or `optional` if a snapshot that has not arrived yet is only worth a warning.
 # Globals: sets SNAPSHOT_FILE.
 verify_snapshot() {
-  local candidate name problem checksum intact_fd is_intact mismatches='' FAILURE_VERDICT=${FAILURE_VERDICT}
-  local hint='Put it'
+  local sealing=$1 need=$2 file mismatches='' hint='Put it' FAILURE_VERDICT=${FAILURE_VERDICT}
   local -a candidates
   list_snapshot_candidates candidates
-  for candidate in "${candidates[@]}"; do
-    sanitize_line "${candidate}"
-    name=${SANITIZED_LINE}
-    problem=$(describe_unusable_snapshot "${candidate}" "${name}")
-    # Only a file that is unusable can keep `stop` from going ahead.
-    if [[ ${VERB} == stop && -z ${problem} ]]; then
-      continue
+  for file in "${candidates[@]}"; do
+    if report_if_snapshot "${file}"; then
+      return 0
     fi
-    exec {intact_fd}< <(is_snapshot_intact "${candidate}" 2> /dev/null 9>&- && printf yes)
-    checksum=$(print_snapshot_checksum "${candidate}" 2> /dev/null) || true
-    read -r -u "${intact_fd}" is_intact || true
-    exec {intact_fd}<&-
-    if [[ ${checksum} != "${SNAPSHOT_CHECKSUM}" ]]; then
-      mismatches+=" ${name}"
-      continue
-    elif [[ ${is_intact} != yes ]]; then
-      problem=$(describe_damaged_snapshot "${name}")
-    fi
-    SNAPSHOT_FILE=${candidate}
-    if [[ -n ${problem} ]]; then
-      fail_check "${problem%%$'\n'*}" "${problem#*$'\n'}"
-    fi
-    pass_check_by_default snapshot "${name} is the snapshot to restore (checksum ${SNAPSHOT_CHECKSUM})"
-    return 0
+    sanitize_line "${file}"
+    mismatches+=" ${SANITIZED_LINE}"
   done
-  if [[ ${VERB} == stop ]]; then
-    record_not_checked snapshot "the snapshot is needed only after all members have stopped" "The restore verifies it."
-    return 0
-  elif [[ -n ${SEALED_SNAPSHOT_FILE} ]]; then
-    accept_sealed_snapshot
+  if [[ -n ${SEALED_SNAPSHOT_FILE} ]]; then
+    accept_sealed_snapshot "${sealing}"
     return 0
   elif [[ -z ${SNAPSHOT_OPTION} && -n ${BUNDLE_FILE} && -e ${BUNDLE_FILE%/*}/${SEALED_SNAPSHOT_NAME} ]]; then
     mismatches+=" ${SEALED_SNAPSHOT_NAME}"
     hint="Copy ${SEALED_SNAPSHOT_NAME} again, or put the plain file"
-  elif [[ ${VERB} == prepare ]]; then
+  elif [[ ${need} == optional ]]; then
     FAILURE_VERDICT=warning
   fi
   mismatches=${mismatches:+; these files do not match:${mismatches}}
@@ -121,11 +126,37 @@ verify_snapshot() {
     "${hint} next to the bundle with a name that ends in .db, or run: $(print_bundle_command --snapshot FILE)"
 }
 
-# Selects the sealed snapshot, and records the verdict of the snapshot check. Only unsealing it shows what it contains.
+# Records the verdict if a file has the snapshot's checksum. The embedded checksum is verified at the same time.
+# Arguments: the file.
+# Globals: sets SNAPSHOT_FILE if so.
+# Returns: 1 if it is another file.
+report_if_snapshot() {
+  local file=$1 name problem checksum intact_fd is_intact
+  exec {intact_fd}< <(is_snapshot_intact "${file}" 2> /dev/null 9>&- && printf yes)
+  checksum=$(print_snapshot_checksum "${file}" 2> /dev/null) || true
+  read -r -u "${intact_fd}" is_intact || true
+  exec {intact_fd}<&-
+  [[ ${checksum} == "${SNAPSHOT_CHECKSUM}" ]] || return 1
+  sanitize_line "${file}"
+  SNAPSHOT_FILE=${file} name=${SANITIZED_LINE}
+  if [[ ${is_intact} == yes ]]; then
+    problem=$(describe_unusable_snapshot "${file}" "${name}")
+  else
+    problem=$(describe_damaged_snapshot "${name}")
+  fi
+  if [[ -n ${problem} ]]; then
+    fail_check "${problem%%$'\n'*}" "${problem#*$'\n'}"
+  fi
+  pass_check_by_default snapshot "${name} is the snapshot to restore (checksum ${SNAPSHOT_CHECKSUM})"
+}
+
+# Selects the sealed snapshot, and records the verdict. Only unsealing it shows what it contains.
+# Arguments: `unseals-now` or `stays-sealed`, as for verify_snapshot.
 # Globals: sets SNAPSHOT_FILE.
 accept_sealed_snapshot() {
+  local sealing=$1
   SNAPSHOT_FILE=${SEALED_SNAPSHOT_FILE}
-  if [[ ${VERB} == @(install|prepare) ]]; then
+  if [[ ${sealing} == unseals-now ]]; then
     pass_check_by_default snapshot "the snapshot is sealed, and is verified before anything is changed"
   else
     record_not_checked snapshot "the snapshot is sealed" "To unseal and verify it, run: $(print_bundle_command prepare)"

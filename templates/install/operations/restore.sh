@@ -123,7 +123,7 @@ stage_restored_data() {
 # Globals: sets SNAPSHOT_FILE.
 require_verified_snapshot() {
   local CURRENT_CHECK=snapshot
-  verify_snapshot
+  verify_snapshot unseals-now required
   if ((FAILED_CHECK_COUNT > 0)); then
     PROBLEM_CODE=snapshot log_error "snapshot: ${CHECK_TEXT[-1]}" "${CHECK_HINT[-1]}"
     refuse "the snapshot cannot be restored"
