@@ -54,12 +54,17 @@ print_snapshot_alternatives() {
 # Saves a snapshot of this member and prints its path, size and checksum. Exits on failure.
 # Arguments: the file to create, or an empty string for a timestamped file in the state directory.
 take_snapshot() {
-  local file usable_kib method
+  local file usable_kib method error
   choose_snapshot_file "$1" file
   require_snapshot_space "${file%/*}/" usable_kib
   choose_snapshot_method method "${file%/*}/"
   log_info "Taking a snapshot of ${CONF[HOST]} ..."
   if ! save_snapshot "${method}" "${file}" "$((usable_kib * 1024))"; then
+    if ! error=$(probe_snapshot_dir "${file%/*}" 2>&1); then
+      die "${EXIT_UNHEALTHY}" "cannot write to ${file%/*}/ (${error##*: }); ${file} was not written" \
+        "Check its permissions, its attributes (lsattr -d) and its mount options. A share may map root to nobody." \
+        "$(print_snapshot_alternatives)"
+    fi
     die "${EXIT_UNHEALTHY}" "the snapshot is incomplete; ${file} was not written" \
       "Check the health of etcd: ${SUDO}${CONF[HEALTH_COMMAND]}" "$(print_snapshot_alternatives)"
   fi
