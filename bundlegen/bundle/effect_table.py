@@ -59,7 +59,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
         "records timers images services runtime leadership stop-etcd pause-etcd alarms snapshots",
     ),
     "renew": EffectRow("Installing the files that need no restart", _RENEWAL),
-    "remove-lost": EffectRow("The same, and removing lost members", f"{_RENEWAL} members"),
+    "remove-lost": EffectRow("The same, and removing lost members", f"{_RENEWAL} leadership members"),
     "revive": EffectRow("Starting an installed member that is not serving", f"{_NEW_MEMBER} etcdctl"),
     "configure": EffectRow("Changing a member's configuration", f"{_RESTART} new-data"),
     "upgrade": EffectRow("Changing a member's etcd version", f"{_RESTART} etcdctl"),

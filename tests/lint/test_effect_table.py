@@ -45,6 +45,9 @@ CONDITIONAL_CALLS: Mapping[tuple[str, str], Condition] = {
     ("do_install", "keep_open_database"): Condition(
         "the call is skipped for the task property no-restart", never="renew remove-lost adopt"
     ),
+    ("do_install", "delete_leftover_claims"): Condition(
+        "the call is skipped for the task property no-restart", never="renew remove-lost adopt"
+    ),
     ("do_install", "compare_started_member"): Condition(
         "it acts only for is_founding_member, which needs one of these tasks", only="create restore"
     ),

@@ -145,6 +145,7 @@ call_lock() {
 run_lock() {
   local status=0
   IFS=: read -r LOCK_KEEPER_PID CLAIM_PURPOSE LOCK_ADDRESS LOCK_WAIT_SECONDS RUN_EXIT_STATUS <<< "$1"
+  HELD_CLAIM=${CLAIM_PREFIX}${CLAIM_PURPOSE}-1000.1-m1
   delegate_lock_functions "$2"
   "${@:2}" || status=$?
   echo "return ${status}:${LOCK_KEEPER_PID}:${CLAIM_PURPOSE}:${LOCK_ADDRESS}" >&3

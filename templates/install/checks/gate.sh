@@ -22,6 +22,7 @@ declare -rA STOP_KINDS=(
   [restart]='          small   small   disk               containers        peers  members  kubelet  trial  etcd'
   [kubelet]='          small   small   disk               containers                        kubelet  trial  etcd'
   [revival]='          any     any     disk               containers        peers           kubelet  trial  etcd'
+  [full_database]='    small   any     disk               containers        peers           kubelet  trial  etcd'
   [new_identity]='     outage  outage  disk               containers        peers           kubelet  trial  etcd'
   [restore]='          outage  outage  disk               containers                        kubelet  trial'
   [rollback]='         small   small   disk  files images containers  data  peers           kubelet  trial  etcd'
@@ -252,9 +253,11 @@ report_quorum_without_member() {
 print_install_stop_kind() {
   if [[ ${TASK} == adopt ]] || ! is_etcd_restart_needed; then
     printf kubelet
-  elif [[ ${TASK} == @(trust_now|move) ]]; then
-    # The other members already reject this member's certificates or its address.
+  elif [[ ${TASK} == trust_now ]]; then
+    # The other members already reject this member's certificates.
     printf new_identity
+  elif is_configuring_full_database; then
+    printf full_database
   elif [[ ${IS_ENDING_OUTAGE} == yes ]]; then
     printf revival
   else

@@ -109,9 +109,11 @@ check_quota() {
   local used_kib installed_quota
   used_kib=$(database_kib)
   parse_number installed_quota "$(read_quota)" || true
+  if ((CONF[QUOTA_BYTES] < installed_quota)); then
+    LOWERS_QUOTA=yes
+  fi
   # A restore replaces the database, so the current size does not matter.
-  if [[ ${CONF[OPERATION]} != restore ]] \
-    && ((CONF[QUOTA_BYTES] < installed_quota && used_kib > CONF[QUOTA_BYTES] / 1024)); then
+  if [[ ${CONF[OPERATION]} != restore && ${LOWERS_QUOTA} == yes ]] && ((used_kib > CONF[QUOTA_BYTES] / 1024)); then
     fail_check \
       "the database ($((used_kib / 1024)) MiB) exceeds the new quota-backend-bytes, so etcd would reject all writes" \
       "Set a larger quota and rebuild the bundle, or first reclaim space on each host: $(print_tool_command maintain)"

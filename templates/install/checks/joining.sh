@@ -56,7 +56,8 @@ $(print_diagnose_hint Otherwise)"
   return 1
 }
 
-# Succeeds if the cluster is stable: the given members are healthy, etcd lists exactly them, and there is no alarm.
+# Succeeds if the cluster is stable: the given members are healthy, etcd lists exactly them, and no alarm but NOSPACE
+# is active.
 # A replacement tolerates the alarms that it clears (see can_replacement_clear_alarms).
 # Members that join later in this change are left out. The local member may be listed without being given.
 # Arguments: the variable that receives the address of a healthy voting member; then the members.
@@ -73,7 +74,7 @@ is_cluster_stable() {
   can_change_membership "${existing_members[*]}" "${existing_members[@]}" || return 1
   first_member=${existing_members[0]}
   address=${MEMBER_ADDRESS[${first_member}]}
-  if ! has_no_alarm "${address}"; then
+  if ! has_no_blocking_alarm "${address}"; then
     if [[ ${ALARM} == unknown ]] || ! fetch_alarms "${address}" || ! can_replacement_clear_alarms; then
       MEMBERSHIP_ERROR="the cluster must have no alarms, but the alarm status on ${first_member} is ${ALARM}"
       MEMBERSHIP_HINT=$(print_diagnose_hint)
@@ -236,14 +237,14 @@ report_bootstrap_conflict() {
   fi
 }
 
-# Succeeds if this run replaces a member, and every fetched alarm was caused by that member or by a former one.
+# Succeeds if this run replaces a member, and every fetched alarm but NOSPACE is from that member or a former one.
 # The member list must be loaded.
 can_replacement_clear_alarms() {
   local alarm lost_id=none
   [[ ${TASK} == replace ]] || return 1
   find_lost_member lost_id || true
   for alarm in "${ACTIVE_ALARMS[@]}"; do
-    if [[ ${alarm%%:*} != "${lost_id}" ]] && ! is_alarm_of_former_member "${alarm}"; then
+    if [[ ${alarm%%:*} != "${lost_id}" && ${alarm} != *:NOSPACE ]] && ! is_alarm_of_former_member "${alarm}"; then
       return 1
     fi
   done

@@ -75,6 +75,11 @@ would_install_restart_kubelet() {
   has_missing_files
 }
 
+# Tests whether this run changes the settings of a member that rejects all writes. Call assess_quorum first.
+is_configuring_full_database() {
+  [[ ${TASK} == configure && ${DATABASE_WAS_FULL} == yes ]]
+}
+
 # Checks that the cluster keeps its quorum if this run restarts etcd, or restarts kubelet with changed files.
 # Globals: sets IS_ENDING_OUTAGE, and the same variables as assess_quorum.
 check_quorum() {
@@ -87,7 +92,12 @@ check_quorum() {
     && [[ ${IS_REVIVING} == yes || ${CONF[CA_ROUND]} == renewal || -z $(list_etcd_pids) ]]; then
     IS_ENDING_OUTAGE=yes
   fi
-  if [[ ${QUORUM_STATE} == @(lost|unknown) ]]; then
+  if [[ ${QUORUM_STATE} == lost && ${DOWNTIME} == yes ]] && is_configuring_full_database; then
+    warn_check "the cluster is unavailable during the restart, which --accept-downtime allows:${UNHEALTHY_VOTERS}"
+  elif [[ ${QUORUM_STATE} == lost ]] && is_configuring_full_database; then
+    fail_check "${QUORUM_MESSAGE}" \
+      "The database is full. To raise its quota with downtime, run the same command with --accept-downtime."
+  elif [[ ${QUORUM_STATE} == @(lost|unknown) ]]; then
     fail_check "${QUORUM_MESSAGE}" "${QUORUM_HINT}"
   elif ! is_etcd_restart_needed; then
     pass_check_by_default quorum "this run restarts only kubelet, and no member that the quorum needs is down"
@@ -108,6 +118,9 @@ check_other_members() {
     return 0
   elif [[ ${QUORUM_STATE} == none ]]; then
     record_not_applicable other-members "the cluster has no quorum that a restart could break"
+    return 0
+  elif is_configuring_full_database; then
+    record_not_applicable other-members "the database is full, and a larger quota cannot wait for other members"
     return 0
   elif [[ ${QUORUM_STATE} != @(kept|small) ]]; then
     record_blocked_by other-members quorum
@@ -135,6 +148,13 @@ is_member_voting() {
   esac
 }
 
+# Tests whether a member is the local one, which etcd lists at its previous address until it has moved.
+# Arguments: the member.
+is_this_host() {
+  local member=$1
+  [[ ${MEMBER_ADDRESS[${member}]} == "${CONF[ADDRESS]}" || ${MEMBER_NAME[${member}]} == "${CONF[HOST]}" ]]
+}
+
 # Probes all voting members and determines whether the cluster would keep its quorum without the local member.
 # Globals: sets the variables at the top of this file from QUORUM_STATE on, VOTERS and MEMBER_STATE.
 assess_quorum() {
@@ -150,8 +170,9 @@ assess_quorum() {
   UNHEALTHY_VOTERS='' QUORUM_HINT='' MAY_BE_VOTING=yes
   for member in "${VOTERS[@]}"; do
     state=${MEMBER_STATE[${member}]}
-    [[ ${MEMBER_ADDRESS[${member}]} != "${CONF[ADDRESS]}" ]] || continue
-    if is_member_voting "${member}"; then
+    if is_this_host "${member}"; then
+      continue
+    elif is_member_voting "${member}"; then
       other_votes=$((other_votes + 1))
       # A full database makes all members unhealthy. That must not block this run, which may raise the quota.
       [[ ${state} != healthy && ${DATABASE_WAS_FULL} == no ]] || continue

@@ -25,6 +25,21 @@ fetch_alarms() {
   ACTIVE_ALARMS=("${alarms[@]}")
 }
 
+# Works like has_no_alarm, but disregards NOSPACE, which does not keep members from joining or leaving.
+# Globals: sets ALARM, and may set ACTIVE_ALARMS.
+has_no_blocking_alarm() {
+  local address=$1 alarm
+  if has_no_alarm "${address}"; then
+    return 0
+  fi
+  [[ ${ALARM} == NOSPACE ]] && fetch_alarms "${address}" || return 1
+  for alarm in "${ACTIVE_ALARMS[@]}"; do
+    ALARM=${alarm#*:}
+    [[ ${ALARM} == NOSPACE ]] || return 1
+  done
+  ALARM=''
+}
+
 # Succeeds if an alarm was caused by a member that is not in the loaded member list.
 # Arguments: the alarm as MEMBER_ID:TYPE.
 is_alarm_of_former_member() {

@@ -69,6 +69,17 @@ is_claim_recent() {
     && ((now - claimed_at < CLAIM_EXPIRY_SECONDS && claimed_at - now < CLAIM_EXPIRY_SECONDS))
 }
 
+# Tests whether a claim of this host permits a reboot that is still to come: it was made since the last boot, and less
+# than CLAIM_EXPIRY_SECONDS ago. Only this host's own clock is involved.
+# Arguments: the claim.
+is_reboot_pending() {
+  local claim=$1 claimed_at now uptime
+  [[ ${claim} =~ ^${CLAIM_PREFIX}reboot-([0-9]+) ]] && parse_number claimed_at "${BASH_REMATCH[1]}" || return 1
+  get_epoch_seconds now
+  get_uptime_seconds uptime
+  ((now - claimed_at <= uptime && now - claimed_at < CLAIM_EXPIRY_SECONDS))
+}
+
 # Prints who holds the lock according to the fetched claims, and why.
 describe_lock_holder() {
   case ${LOCK_PURPOSE} in

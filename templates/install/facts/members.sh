@@ -28,13 +28,17 @@ declare -A MEMBER_STATE=() # by member: `healthy`, `unhealthy`, or `silent` (no 
 HEALTHY_MEMBER_COUNT=0
 
 # Queries the /health endpoint of every given member in parallel. Each one is queried directly, because a hung member
-# can still look healthy to the others.
+# can still look healthy to the others. A member whose only fault is a full database still votes, so it counts as
+# healthy, except in a health report (etcd server/etcdserver/api/etcdhttp, getExcludedAlarms).
 # Arguments: the members.
 # Globals: sets MEMBER_STATE and HEALTHY_MEMBER_COUNT.
 probe_members() {
-  local member
+  local member path='/health?exclude=NOSPACE'
+  if [[ ${VERB} == @(health|report) ]]; then
+    path=/health
+  fi
   MEMBER_STATE=() HEALTHY_MEMBER_COUNT=0
-  etcd_request_all "${CONF[CLIENT_PORT]}" GET /health '' "$@"
+  etcd_request_all "${CONF[CLIENT_PORT]}" GET "${path}" '' "$@"
   for member in "${!HTTP_STATUS_BY_MEMBER[@]}"; do
     if [[ -z ${HTTP_STATUS_BY_MEMBER[${member}]} ]]; then
       MEMBER_STATE[${member}]=silent

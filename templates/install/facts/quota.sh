@@ -8,6 +8,8 @@ readonly NEARLY_FULL_PERCENT=80
 # OpenShift defragments at the same thresholds.
 readonly RECLAIMABLE_PERCENT=45 RECLAIMABLE_BYTES=104857600
 
+LOWERS_QUOTA=no # Whether check_quota has found that this bundle sets a smaller quota than the installed one.
+
 # Prints a member's quota in bytes, as its running etcd reports it. Failing that, prints the quota that the Pod manifest
 # on this host sets, or else that of the bundle. The three differ after a manual edit and while a change is rolled out.
 # Arguments: the member's address, or nothing to read only the files on this host.

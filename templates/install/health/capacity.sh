@@ -9,8 +9,8 @@ readonly MIN_SLOW_FSYNCS=50 MIN_STALLED_FSYNCS=20
 declare -A ETCD_METRICS=() # The values from read_etcd_metrics. Unknown values are absent.
 
 # Reads the local member's metrics. Call probe_local_member first, which verifies that etcd owns the metrics port.
-# Globals: sets ETCD_METRICS, with the keys size and in_use (in bytes), fsyncs, slow_fsyncs (over 32 ms) and
-#   stalled_fsyncs (over 512 ms).
+# Globals: sets ETCD_METRICS, with the keys size and in_use (in bytes), keys, revision, compacted_revision, fsyncs,
+#   slow_fsyncs (over 32 ms) and stalled_fsyncs (over 512 ms).
 read_etcd_metrics() {
   local url key value
   ETCD_METRICS=()
@@ -25,6 +25,9 @@ read_etcd_metrics() {
       function emit(key, value) { printf "%s %.0f\n", key, value }
       $1 == "etcd_mvcc_db_total_size_in_bytes" { emit("size", $2) }
       $1 == "etcd_mvcc_db_total_size_in_use_in_bytes" { emit("in_use", $2) }
+      $1 == "etcd_debugging_mvcc_keys_total" { emit("keys", $2) }
+      $1 == "etcd_debugging_mvcc_current_revision" { emit("revision", $2) }
+      $1 == "etcd_debugging_mvcc_compact_revision" { emit("compacted_revision", $2) }
       $1 == "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.032\"}" { fast = $2 }
       $1 == "etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.512\"}" { unstalled = $2 }
       $1 == "etcd_disk_wal_fsync_duration_seconds_count" && fast != "" && unstalled != "" {
@@ -109,7 +112,7 @@ report_maintenance_lock() {
   if ! fetch_lock_claims "${CONF[ADDRESS]}"; then
     record_not_checked maintenance "cannot read the cluster lock$(describe_refusal)" \
       "Try again when etcd accepts API requests."
-  elif [[ -n ${LOCK_HOLDER} ]]; then
+  elif [[ -n ${LOCK_HOLDER} ]] && ! has_lock_holder_rebooted; then
     record_verdict maintenance ok "$(describe_lock_holder), or has left it behind"
   fi
 }

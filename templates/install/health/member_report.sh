@@ -125,9 +125,12 @@ print_etcd_facts() {
     fi
   elif request_metrics_port /metrics && [[ ${HTTP_BODY} == *$'\netcd_server_has_leader 1'* ]]; then
     has_leader=true
+    read_etcd_metrics
   fi
   printf '{"isRunning": %s, "hasLeader": %s,\n' "$(print_json_boolean test "${#ETCD_PIDS[@]}" -gt 0)" "${has_leader}"
   json_printf '  "fatalError": %s, "errorClass": %s,\n' "$(redact_support_report <<< "${error}")" "${error_class}"
+  printf '  "bytesInUse": %d, "keyCount": %d, "revision": %d, "compactedRevision": %d,\n' "${ETCD_METRICS[in_use]-0}" \
+    "${ETCD_METRICS[keys]-0}" "${ETCD_METRICS[revision]-0}" "${ETCD_METRICS[compacted_revision]-0}"
   printf '  "isDataDamaged": %s,\n' "$(print_json_boolean is_data_error_class "${error_class}")"
   # A copy of a member would get the answers of its original.
   if ((status != 3)) && has_address "${CONF[ADDRESS]}"; then

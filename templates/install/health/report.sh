@@ -286,7 +286,13 @@ print_health_summary() {
         "$(describe_available_voters)" "$((${#VOTERS[@]} / 2 + 1))" \
         "$(print_closing_hint)"
       ;;
-    *) printf 'This member is not healthy: %s' "${HEALTH_REASON}" ;;
+    *)
+      if [[ ${VERB} != health && ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
+        printf 'This member is running, but etcd rejects writes until the NOSPACE alarm is cleared.'
+      else
+        printf 'This member is not healthy: %s' "${HEALTH_REASON}"
+      fi
+      ;;
   esac
 }
 

@@ -99,7 +99,7 @@ try_promote_learner() {
     parse_number unreached_since "${FIRST_UNREACHED_SECOND}"
     return $((RETRY_ELAPSED_SECONDS - unreached_since < UNREACHED_SECONDS ? 1 : 2))
   fi
-  if is_expected_etcd_running && probe_local_member \
+  if is_expected_etcd_running && { probe_local_member || [[ ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; } \
     && read_member_list_from_any healthy_address "${MEMBERS[@]}" \
     && find_member_id "${LOCAL_PEER_URL}" member_id; then
     if [[ ${MEMBER_ROLE_BY_ID[${member_id}]} == learner ]]; then

@@ -11,7 +11,10 @@ HAS_SENT_CLIENTS_AWAY=no # Whether etcd was ended in preparation for its removal
 # Returns: 1 if the member could not be removed or the journal could not be written.
 leave_cluster() {
   local error_var=$1 journal_dir=${2-} healthy_address='' member_id healthy_voters quorum problem=''
-  if ! read_member_list_from_any healthy_address "${OTHER_MEMBERS[@]}"; then
+  # The voters are counted under the lock.
+  if ! take_turn; then
+    problem=${STOP_ERROR}
+  elif ! read_member_list_from_any healthy_address "${OTHER_MEMBERS[@]}"; then
     problem="cannot remove ${CONF[HOST]} from the cluster, because no other member is healthy"
   elif find_own_member_id member_id; then
     healthy_voters=$(count_serving_voters "${CONF[HOST]}")
@@ -26,7 +29,7 @@ leave_cluster() {
       problem+="; check TCP port ${CONF[PEER_PORT]} between them"
     else
       send_clients_away
-      if ! remove_member "${healthy_address}" "${member_id}"; then
+      if ! remove_member_in_turn "${healthy_address}" "${member_id}"; then
         problem="could not remove ${CONF[HOST]} from the cluster: ${MEMBER_CHANGE_ERROR}"
       fi
     fi
@@ -39,6 +42,7 @@ leave_cluster() {
     return 1
   fi
 
+  excuse_running_etcd
   remove_origin_marker
   log_info "  ${CONF[HOST]} is no longer a member"
   if [[ -n ${journal_dir} ]] && ! write_journal "${journal_dir}" left; then
@@ -144,7 +148,7 @@ remove_other_leaving_members() {
       fail "${name} is responding again, so it was not removed" "Power off ${name}, then run this bundle again."
     fi
     for member_id in ${unreachable_ids}; do
-      if ! remove_member "${healthy_address}" "${member_id}"; then
+      if ! remove_member_in_turn "${healthy_address}" "${member_id}"; then
         fail "could not remove ${name} from the cluster: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
       fi
       log_info "  ${name} is no longer a member"
@@ -198,7 +202,7 @@ leave_cluster_before_rollback() {
     MEMBER_HAS_LEFT=yes
   fi
   if join_journal_dir=$(find_join_journal "$@") && ! leave_cluster leave_error "${join_journal_dir}"; then
-    if [[ ${VERB} == uninstall ]]; then
+    if [[ ${VERB} == uninstall && ${STOP_CHECK} != lock ]]; then
       hint="If the cluster is still in use and ${CONF[HOST]} runs nowhere else, remove it from the specification."
       hint+=" Then $(print_remove_by_hint)"
       warn "${leave_error}; uninstalling anyway" "${hint}"

@@ -39,7 +39,7 @@ remove_own_member() {
     hint=${REJOIN_HINT}
   elif [[ ${OWN_MEMBER_ID} != "${member_id}" ]]; then
     REJOIN_ERROR="the member list has changed" hint='Run this command again.'
-  elif [[ -z ${member_id} ]] || remove_member "${PEER_ADDRESS}" "${member_id}"; then
+  elif [[ -z ${member_id} ]] || remove_member_in_turn "${PEER_ADDRESS}" "${member_id}"; then
     clear_alarms_of_former_members "${PEER_ADDRESS}"
     return 0
   else

@@ -176,9 +176,9 @@ require_capable_peers() {
   if ! fetch_alarms "${PEER_ADDRESS}"; then
     refuse "cannot read the alarms from ${PEER_ADDRESS}" "$(print_diagnose_hint)"
   fi
-  # The new member would not become healthy, and it might copy its data from a corrupt one.
+  # The new member might copy its data from a corrupt one. A full database does no such harm.
   for alarm in "${ACTIVE_ALARMS[@]}"; do
-    if [[ ${alarm%%:*} != "${OWN_MEMBER_ID}" ]] && ! is_alarm_of_former_member "${alarm}"; then
+    if [[ ${alarm%%:*} != "${OWN_MEMBER_ID}" && ${alarm} != *:NOSPACE ]] && ! is_alarm_of_former_member "${alarm}"; then
       refuse "etcd has an alarm that ${CONF[HOST]} did not cause: $(describe_alarms)" \
         "$(print_disarm_hint "${SERVING_PEERS[0]}")"
     fi

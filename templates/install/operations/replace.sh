@@ -3,7 +3,7 @@
 # A member that still has its data and only changes its address keeps its ID (the `move` task).
 
 # Tests whether this host has the data of the member that etcd lists at the host's previous address. A member that has
-# caused an alarm is replaced anyway, because that clears the alarm. Fails while the bundle's keys are sealed.
+# caused the alarm CORRUPT is replaced anyway, because that clears it. Fails while the bundle's keys are sealed.
 can_move_member() {
   local KEY_SOURCE=bundle
   # A leader that changes its address causes an election, for which can_add_member waits.
@@ -28,12 +28,15 @@ remove_lost_member() {
   local member_id voter_address
   can_join_cluster voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
   find_lost_member member_id || return 0
+  # The journal must not record a removal that the lock prevents, because a rollback would not restart that member.
+  take_turn_for_removal || fail "${STOP_ERROR}" "${STOP_HINT}"
   if [[ ${JOURNALED_ITEMS[${member_id}]-} != gone ]]; then
     journal_append gone "${member_id}"
   fi
-  if ! remove_member "${voter_address}" "${member_id}"; then
+  if ! remove_member_in_turn "${voter_address}" "${member_id}"; then
     fail "could not remove the lost member from the cluster: ${MEMBER_CHANGE_ERROR}" "$(print_diagnose_hint)"
   fi
+  release_cluster_lock
   log_info "  the lost member ${CONF[HOST]} was removed from the cluster"
 }
 
@@ -42,7 +45,7 @@ clear_lost_member_alarms() {
   local voter_address
   can_add_member voter_address || fail "${MEMBERSHIP_ERROR}" "${MEMBERSHIP_HINT}"
   clear_alarms_of_former_members "${voter_address}"
-  if ((${#ACTIVE_ALARMS[@]} > 0)) && ! has_no_alarm "${voter_address}"; then
+  if ((${#ACTIVE_ALARMS[@]} > 0)) && ! has_no_blocking_alarm "${voter_address}"; then
     fail "could not clear the lost member's alarm: the alarm status is ${ALARM}" \
       "$(print_disarm_hint "${OTHER_MEMBERS[0]}")"
   fi

@@ -15,6 +15,7 @@ require_safe_rollback() {
   if [[ ${ORIGINAL_FILES[${POD_MANIFEST}]-} == absent ]]; then
     warn_if_quorum_will_be_lost "$@"
     confirm_removal_of_member
+    require_final_turn "$@"
     return 0
   fi
   confirm_rollback_of_restore "$@"
@@ -84,13 +85,6 @@ would_rollback_stop_etcd() {
   fi
 }
 
-# Tests whether a rollback of the loaded journals must preserve the quorum.
-# It cannot after an immediate CA rotation, since members with different CAs reject each other, or after a restore,
-# since the rollback shuts the restored cluster down.
-needs_rollback_quorum_check() {
-  [[ ${CONF[CA_ROUND]} != now && " ${JOURNALED_CHANGES[*]} " != *'-restore '* ]]
-}
-
 # Tests whether the other members lose their quorum if a rollback removes this member's Pod.
 # Arguments: the directories of the journals to roll back, newest first.
 would_end_quorum() {
@@ -109,6 +103,21 @@ warn_if_quorum_will_be_lost() {
   if would_end_quorum "$@"; then
     warn "without this member, the cluster has no quorum and cannot accept writes" \
       "To bring this member back, run its bundle again: $(print_bundle_command)"
+  fi
+}
+
+# Exits unless it is this member's turn to stop for good. Call warn_if_quorum_will_be_lost first.
+# Arguments: the directories of the journals to roll back, newest first.
+require_final_turn() {
+  local earlier_state=${QUORUM_STATE}
+  require_turn
+  if [[ -n ${LOCK_KEEPER_PID} ]] && would_end_quorum "$@"; then
+    if [[ ${earlier_state} == kept ]]; then
+      warn_if_quorum_will_be_lost "$@"
+    fi
+    # The claim could not be deleted afterward, and the gate lets no other member stop while the quorum needs them all.
+    release_cluster_lock
+    excuse_running_etcd
   fi
 }
 
@@ -161,6 +170,7 @@ require_safe_uninstall() {
     if [[ ${NO_ETCD} == yes ]]; then
       warn_if_quorum_will_be_lost "$@"
       confirm_end_of_service
+      require_final_turn "$@"
       # A run that resumes this uninstall must see the decision. The oldest journal is the last to be discarded.
       if ! record_data_origin "${oldest_journal}" || ! write_journal "${oldest_journal}" left; then
         exit "${EXIT_FAILED}"

@@ -37,6 +37,10 @@ roll_back_journals() {
     remove_etcd_pod "${original_manifest}" || return 1
     remove_unused_start_record
   fi
+  # No etcd returns here, and the keys that this needs are about to be removed.
+  if [[ ${original_manifest} == absent ]]; then
+    release_cluster_lock
+  fi
   if is_runtime_removed_by_rollback; then
     shut_down_runtime || return 1
   fi
@@ -105,6 +109,10 @@ load_restart_decision() {
 # Returns: 1, after printing an error, on failure.
 remove_etcd_pod() {
   local original_manifest=$1 manifest_to_save=${ORIGINAL_FILES[${POD_MANIFEST}]-${ROOT}${POD_MANIFEST}} had_manifest=no
+  if ! take_turn; then
+    report_rollback_error "${STOP_ERROR}" "${STOP_HINT}"
+    return 1
+  fi
   # When an adopted member is uninstalled or removed, its original manifest is not restored, so keep a copy of it.
   if [[ ${original_manifest} == absent && -f ${manifest_to_save} && (${VERB} == uninstall || ${TASK} == leave) ]]; then
     save_edited_copy "${manifest_to_save}" "${POD_MANIFEST}" || return 1
@@ -125,8 +133,11 @@ remove_etcd_pod() {
 # Call prepare_rollback_wait first.
 # Globals: those of can_stop_member
 can_roll_back_with_quorum() {
-  if [[ ${EXPECTED_RESTART} == no ]] || ! needs_rollback_quorum_check || is_expected_etcd_running; then
+  if [[ ${EXPECTED_RESTART} == no ]] || is_expected_etcd_running; then
     return 0
+  elif ! needs_rollback_quorum_check; then
+    take_turn
+    return "$?"
   fi
   # The rest of the gate has been passed, by this rollback or by the install that it undoes.
   can_stop_member undo

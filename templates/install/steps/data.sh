@@ -8,6 +8,7 @@
 # Removes the Pod manifest as part of the open transaction, and stops etcd. Exits with EXIT_FAILED if it keeps running.
 keep_etcd_off_data() {
   local had_manifest=no
+  take_turn || fail "${STOP_ERROR}" "${STOP_HINT}"
   if [[ -e ${ROOT}${POD_MANIFEST} ]]; then
     had_manifest=yes
     remove_files "${POD_MANIFEST}"

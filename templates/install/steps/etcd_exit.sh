@@ -12,10 +12,14 @@ readonly ETCD_STOP_SECONDS=20 # How long etcd has for a clean exit, and to vanis
 # Hands over the leadership, lets the requests in flight finish, and ends the given etcd processes. kubelet restarts
 # etcd as long as the Pod manifest exists.
 # Arguments: the process IDs.
-# Returns: 1 if one of them is still running, as it is while it waits for a disk that hangs.
+# Returns: 1 if another host keeps the lock, or if a process is still running, as it is while it waits for a hung disk.
 end_etcd_processes() {
   local pid needs_clean_exit=no REQUEST_TIMEOUT_SECONDS=2 HEALTH_REASON='waiting for etcd to exit'
   (($# > 0)) || return 0
+  if ! take_turn; then
+    log_error "${STOP_ERROR}" "${STOP_HINT}"
+    return 1
+  fi
   # etcd hands over by itself, but only after it has waited for its clients.
   hand_over_leadership || true
   if needs_clean_etcd_exit; then

@@ -49,6 +49,7 @@ ask_for_turn() {
     assess_quorum
     # A member without a vote is absent already, and a sole member has nobody to take turns with.
     if [[ ${MAY_BE_VOTING} == no ]] || ((${#VOTERS[@]} == 1)); then
+      excuse_running_etcd
       report_quorum_without_member
       return 0
     fi
@@ -80,6 +81,7 @@ wait_for_cluster_lock() {
     hint="Run the same command again later. It takes over a lock that is not renewed for ${CLAIM_EXPIRY_SECONDS} s."
   elif [[ $(print_accepted_downtime) == any ]]; then
     warn "${LOCK_ERROR}, so another member may stop at the same time"
+    excuse_running_etcd
     return 0
   fi
   record_verdict lock failed "${LOCK_ERROR}" "${hint}"

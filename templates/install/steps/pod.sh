@@ -27,6 +27,7 @@ install_pod_manifest() {
     return 0
   fi
   prepare_pod_manifest
+  take_turn || fail "${STOP_ERROR}" "${STOP_HINT}"
   if is_live_system; then
     bootstrap_wal "$(generated_manifest_path)"
   fi

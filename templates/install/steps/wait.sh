@@ -59,8 +59,7 @@ has_reached_health_level() {
       if [[ ${VERB} == install && ${TASK} == restore && ${ETCD_REPORTED_FAULT} == 'ALARM '* ]]; then
         handle_alarms_after_restore
       fi
-      # A database that was already full before this run is not a failure of this run.
-      if [[ ${DATABASE_WAS_FULL} == yes && ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]]; then
+      if [[ ${ETCD_REPORTED_FAULT} == "${NOSPACE_FAULT}" ]] && ! may_have_caused_full_database; then
         return 0
       fi
       # Reading the logs is expensive, so look for a fatal error at most once per second.
@@ -73,6 +72,14 @@ has_reached_health_level() {
       return 1
       ;;
   esac
+}
+
+# Tests whether this run may be the reason for the NOSPACE alarm. A client can fill the database during any run.
+may_have_caused_full_database() {
+  if [[ ${DATABASE_WAS_FULL} == yes || ${VERB} != install || ${IS_RETURNING_MEMBER} == yes ]]; then
+    return 1
+  fi
+  [[ ${TASK} == @(create|restore) || ${LOWERS_QUOTA} == yes ]]
 }
 
 # Waits up to a second for the event that a starting member begins to serve. etcd opens its client port at once, but

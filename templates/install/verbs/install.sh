@@ -50,6 +50,9 @@ do_install() {
   wait_for_task_health "${required_health}"
   update_member_record
   compare_started_member
+  if ! has_task_property no-restart; then
+    delete_leftover_claims
+  fi
   label_selinux_tree "${CONF[STATE_DIR]%/*}"
   install_deferred_apply_command
   commit_transaction
@@ -162,6 +165,7 @@ report_existing_install() {
       update_member_record
     fi
     require_no_revision_regression
+    delete_leftover_claims
     report_installed_member
     clear_verdicts
     check_kept_images

@@ -20,6 +20,7 @@ uninstall_locally() {
   if has_member_address; then
     warn_if_quorum_will_be_lost
     confirm_end_of_service
+    require_final_turn
     # The workstation would reject a receipt that names report.run as the bundle.
     if is_report_script && ! is_same_host_installed; then
       outcome=''

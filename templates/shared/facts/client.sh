@@ -6,6 +6,7 @@
 readonly READ_ONLY_REQUESTS=(
   'GET /downgrade/enabled'
   'GET /health'
+  'GET /health?exclude=NOSPACE'
   'GET /members'
   'GET /metrics'
   'GET /version'

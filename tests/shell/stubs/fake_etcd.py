@@ -21,6 +21,7 @@ Files in /var/stub:
     refuse-VERB: One line per upcoming request: an error code and message, or `drop` to apply it without responding.
     auth: If it is not empty, the gateway refuses all requests, as it does after `etcdctl auth enable`.
     roles: The names in the role list, which all members share, and which requests update.
+    role-changes: Gets one line, `add` or `delete`, for each such request.
     metrics: Additional lines for /metrics. The word INCREASING stands for a value that grows.
     release: A version such as 3.6.14, whose response formats all members use instead of those of 3.5.
     cluster-version: If it exists, the versions are those of versions.py.
@@ -107,6 +108,8 @@ def handle_role_request(action, request):
         return 200, json.dumps({"header": {}, "roles": sorted(roles)})
     roles = [*roles, request["name"]] if action == "add" else [role for role in roles if role != request["role"]]
     file.write_text(" ".join(roles))
+    with (STUB / "role-changes").open("a") as log:
+        log.write(f"{action}\n")
     return 200, '{"header":{}}'
 
 
@@ -165,7 +168,8 @@ class Handler(socketserver.StreamRequestHandler):
             self.wfile.write(json.dumps(entries, separators=(",", ":")).encode() + b"\n")
 
     def get(self):
-        if self.path == "/health":
+        if self.path in ("/health", "/health?exclude=NOSPACE"):
+            excluded = self.path.partition("=")[2]
             if mode() == "silent" and isinstance(self.connection, ssl.SSLSocket):
                 (STUB / "asked").touch()
                 time.sleep(60)
@@ -176,9 +180,9 @@ class Handler(socketserver.StreamRequestHandler):
                 return
             elif mode() in ("waiting", "mute"):
                 self.reply(503, '{"health":"false","reason":"RAFT NO LEADER"}')
-            elif mode() == "alarm":
+            elif mode() == "alarm" and not excluded:
                 self.reply(503, '{"health":"false","reason":"ALARM NOSPACE"}')
-            elif alarms := active_alarms():
+            elif alarms := [alarm for alarm in active_alarms() if alarm[1] != excluded]:
                 self.reply(503, f'{{"health":"false","reason":"ALARM {alarms[0][1]}"}}')
             else:
                 write_published()
