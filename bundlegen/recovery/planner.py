@@ -82,7 +82,10 @@ def _choose_remedy(survey: Survey) -> Recovery:
     try:
         for member in startable:
             repair.require_no_withdrawn_change(survey, member)
-        if survey.has_quorum(startable) and not (survey.is_earlier_cluster or survey.is_split_by_peer_urls):
+        is_repairable = not (survey.is_earlier_cluster or survey.is_split_by_peer_urls)
+        if is_repairable and (targets := misplaced.offer_own_data(runbook)):
+            return _ask(diagnosis, runbook, prerequisites.request_reports(runbook, targets))
+        if is_repairable and survey.has_quorum(startable):
             return _plan_repair(diagnosis, runbook)
         return _plan_restore(diagnosis, Runbook(survey, is_restore=True))
     except NoPlanError as error:

@@ -23,6 +23,7 @@ from bundlegen.plan.recorded_spec import list_host_differences, load_recorded_cl
 from bundlegen.recovery.inputs.changes import compute_key_ids, list_edited_fields, plan_details, summarize_changes
 from bundlegen.recovery.inputs.site import CaState, ChangeDetails, Site, SourceText
 from bundlegen.sealing.unlock_codes import find_lost_codes
+from bundlegen.recovery.steps.spec_edits import QUOTA_SOURCE
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.status.cluster_status import find_first_expiry
@@ -62,7 +63,7 @@ def load_site(loaded: LoadedSpec, pki: Path, output: Path, now: datetime) -> Sit
         ca_problem=ca_problem,
         names_etcd_tag=(loaded.tree.data.get("etcd") or {}).get("imageTag") is not None,
         can_append_etcd=_can_append_etcd(loaded),
-        sources=dict(_locate_members(loaded)),
+        sources=dict(_locate_members(loaded)) | _locate_quota(loaded),
         encrypts_ca_key="encrypted-ca-key" in history.features if wants_encryption is None else wants_encryption,
     )
     if conflict := contradictions.find_store_contradiction(store, history):
@@ -200,6 +201,15 @@ def _can_append_etcd(loaded: LoadedSpec) -> bool:
     text = loaded.path.read_bytes()
     is_open_block = re.search(rb"(?m)^hosts:", text) and not re.search(rb"(?m)^(\{|\.\.\.)", text)
     return bool(is_open_block) and "etcd" not in loaded.tree.data
+
+
+def _locate_quota(loaded: LoadedSpec) -> dict[tuple[str, str], SourceText]:
+    """Return the position of the quota, if it is the only occurrence of that number on its line."""
+    _, flag = QUOTA_SOURCE
+    value, (line, _) = loaded.cluster.etcd.flags.get(flag), loaded.tree.get_position(("etcd", "extraArgs", flag))
+    text = "".join(loaded.path.read_bytes().decode(errors="replace").split("\n")[line - 1 : line])
+    is_editable = value and flag in text and text.count(value) == 1
+    return {QUOTA_SOURCE: SourceText(line, line, value)} if value and is_editable else {}
 
 
 def _locate_members(loaded: LoadedSpec) -> Iterator[tuple[tuple[str, str], SourceText]]:

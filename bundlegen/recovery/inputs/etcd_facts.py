@@ -43,6 +43,10 @@ class EtcdProcess(JsonModel):
         fatal_error: The message with which etcd last exited, if it does not respond.
         error_class: The meaning of that message, from ``facts/etcd_errors.sh``. Empty if there is no message.
         reports_damaged_data: Whether the host blames the data. The diagnosis uses ``error_class`` instead.
+        bytes_in_use: The part of the database that a defragmentation would keep. Like the next three, 0 if unknown.
+        key_count: The number of keys.
+        revision: The current revision.
+        compacted_revision: The revision up to which the history has been compacted.
     """
 
     is_running: bool = False
@@ -52,6 +56,10 @@ class EtcdProcess(JsonModel):
     fatal_error: Text = ""
     error_class: Name = ""
     reports_damaged_data: bool = Field(default=False, alias="isDataDamaged")
+    bytes_in_use: Count = 0
+    key_count: Count = 0
+    revision: Count = 0
+    compacted_revision: Count = 0
 
     @property
     def is_data_damaged(self) -> bool:

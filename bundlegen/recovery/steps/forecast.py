@@ -77,6 +77,11 @@ class Forecast:
         etcd = self.spec.etcd.model_copy(update={"initial_cluster_token": None})
         self.spec = self.spec.model_copy(update={"etcd": etcd})
 
+    def set_quota(self, quota: int) -> None:
+        """Set ``quota-backend-bytes`` in ``etcd.extraArgs``."""
+        extra_args = {**self.spec.etcd.extra_args, "quota-backend-bytes": str(quota)}
+        self.spec = self.spec.model_copy(update={"etcd": self.spec.etcd.model_copy(update={"extra_args": extra_args})})
+
     def enroll(self, hosts: Iterable[str]) -> None:
         """Import new keys of these hosts."""
         for name in hosts:

@@ -336,11 +336,11 @@ def reclaim_space(runbook: Runbook, machines: Sequence[Machine], *, is_complete:
             layout.MAINTAIN_COMMAND if is_complete else f"{layout.MAINTAIN_COMMAND} --accept-downtime",
             "The database shrinks. Exit status 14 only means that the alarm is still active."
             if not is_complete or machine is not machines[-1]
-            else "The alarm is cleared. If the data needs the space, raise quota-backend-bytes.",
+            else "The alarm is cleared. If not, write new reports, and run diagnose again.",
             exit_codes=(0,) if is_complete and machine is machines[-1] else (0, EXIT_UNHEALTHY),
         )
     if not is_complete:
-        description = "Clear the alarm, because it would keep a new member from joining."
+        description = "Clear the alarm, so that the cluster accepts writes again."
         runbook.add_host_step(machines[0], description, f"{layout.ETCDCTL_COMMAND} alarm disarm", "Exit status 0.")
 
 

@@ -1,4 +1,4 @@
-"""The steps that return a member's data to its place, so that a restore does not settle for older data."""
+"""The steps that return a member's data to its place, before a recovery re-creates it or settles for older data."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from bundlegen.recovery.assessment.cluster_state import Survey
+from bundlegen.recovery.assessment.members import Member
 from bundlegen.recovery.inputs.copies import DataCopy, Form, Order, compare
 from bundlegen.recovery.inputs.report import Report
 from bundlegen.recovery.inputs.values import quote_host_word
@@ -17,6 +18,57 @@ from bundlegen.steps import Target
 class _Return(NamedTuple):
     description: str
     command: str
+
+
+def offer_own_data(runbook: Runbook) -> list[Target]:
+    """Add the steps for each member whose own data directory is elsewhere on its machine, and return their machines.
+
+    There are none unless a quorum could then start, because a restore can read such data where it is.
+    """
+    survey = runbook.survey
+    holders = [(member, copy) for member in survey.members if (copy := _find_own_data(survey, member))]
+    startable = [member for member in survey.members if member.is_startable]
+    if not survey.has_quorum(startable):
+        # Before a restore, return_misplaced_data uncovers hidden data.
+        holders = [(member, copy) for member, copy in holders if copy.form is Form.OTHER_DATA]
+    if survey.site.snapshot or not survey.has_quorum([*startable, *(member for member, _ in holders)]):
+        return []
+    for member, copy in holders:
+        machine, data_dir = runbook.get_member_machine(member), survey.site.cluster.etcd.data_dir
+        data_steps.stop_member(runbook, machine, "Keep etcd from starting while its files change.")
+        place = f"in {copy.path}" if copy.form is Form.OTHER_DATA else "hidden beneath a mount"
+        description = (
+            f"Put this member's own data back. It is {place}, up to Raft index {copy.index:,}, so the wrong "
+            f"disk may be mounted at {data_dir}. If so, correct the mounts, and name the disks by UUID in /etc/fstab "
+            "or in their mount units. If the directory was moved, move it back. Never put back a copy that the member "
+            "has run past, such as a backup, because the cluster could lose writes. To give up that data instead, add "
+            f"--lost {member.name} to diagnose."
+        )
+        runbook.add_manual_step(machine, description, f"The data is in {data_dir}/member.")
+    return [member.target for member, _ in holders]
+
+
+def _find_own_data(survey: Survey, member: Member) -> DataCopy | None:
+    """Return a data directory that has the IDs in the member's record, and is not known to be an older copy."""
+    report = member.report
+    if report is None or report.etcd.has_leader or member.is_startable or member.name in survey.lost:
+        return None
+    record, listed = report.recorded_data, survey.listed.get(member.address)
+    if record is None or record.cluster_id != survey.cluster_id or report.is_rejoining:
+        return None
+    if survey.listed and (listed is None or listed.id != record.member_id):
+        return None
+    # Any part of the member's data that is still in place makes the other directory a copy.
+    if report.lone_wal or (report.data and report.data.member_id == record.member_id):
+        return None
+    lowest_index = max(record.index, report.database.applied_index if report.database and not report.data else 0, 1)
+    copies = [
+        copy
+        for copy in survey.list_copies(Form.OTHER_DATA, Form.HIDDEN_DATA, on=[report])
+        if (copy.cluster_id, copy.member_id) == (record.cluster_id, record.member_id)
+        if copy.is_usable and copy.index >= lowest_index
+    ]
+    return max(copies, key=lambda copy: copy.position, default=None)
 
 
 def return_misplaced_data(runbook: Runbook) -> list[Target]:

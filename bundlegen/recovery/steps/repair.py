@@ -25,6 +25,7 @@ from bundlegen.recovery.steps import (
     data_steps,
     file_runs,
     host_steps,
+    quota,
 )
 from bundlegen.recovery.steps.change_steps import Follower
 from bundlegen.recovery.steps.machine_state import Machine
@@ -117,10 +118,13 @@ def _repair_with_quorum(
         ):
             _clear_refuted_alarm(runbook, first)
         _correct_member_list(runbook, first)
-        if survey.is_database_full:
-            host_steps.reclaim_space(
-                runbook, [*map(runbook.get_member_machine, [*startable, *fragile])], is_complete=not broken
-            )
+        running = [*map(runbook.get_member_machine, [*startable, *fragile])]
+        # A fragile member would lose its data in a restart.
+        larger_quota = quota.choose_larger_quota(runbook, running) if survey.is_database_full and not fragile else None
+        if larger_quota:
+            quota.raise_quota(runbook, running, larger_quota)
+        elif survey.is_database_full:
+            host_steps.reclaim_space(runbook, running, is_complete=not broken)
         # New certificates from another CA reach a member only with a bundle.
         if can_rejoin and not any(change.ca_round for change in runbook.changes if change.name in runbook.plans):
             _rejoin_members(runbook, broken)
@@ -138,6 +142,9 @@ def _repair_with_quorum(
         _rejoin_in_turn(runbook, fragile)
         for member in survey.members:
             _catch_up(runbook, member)
+        if larger_quota and broken and not newcomers:
+            # They have rejoined with the previous quota, which raises the alarm again.
+            quota.clear_alarm(runbook, first)
     return follower
 
 

@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Final
 
 from bundlegen.recovery.inputs.site import Site
 from bundlegen.steps import OperatorStep
 from bundlegen.system.invocation import quote_path
+
+QUOTA_SOURCE: Final = ("", "quota-backend-bytes")
+"""The key of that flag in ``Site.sources``."""
 
 
 class SpecEditor:
@@ -37,6 +41,20 @@ class SpecEditor:
             return self.edit_by_hand(description, expected)
         command = f"printf '\\netcd: {{imageTag: {tag}}}\\n' >> {quote_path(spec)}"
         return OperatorStep(place="workstation", description=description, command=command, expected=expected)
+
+    def set_quota(self, old: int, new: int) -> OperatorStep:
+        """Return the step that changes ``quota-backend-bytes`` from ``old``, which may be etcd's default."""
+        description = f"Little space can be reclaimed, so set quota-backend-bytes in etcd.extraArgs to {new}"
+        if not (self._has_known_layout and self._site.can_append_etcd):
+            key = QUOTA_SOURCE if self._texts.get(QUOTA_SOURCE) == str(old) else ("", "")
+            return self._edit(key, rf"s/\b{old}\b/{new}/", description)
+        section = f'etcd: {{extraArgs: {{quota-backend-bytes: "{new}"}}}}'
+        return OperatorStep(
+            place="workstation",
+            description=f"{description} in {self._site.spec}.",
+            command=f"printf '\\n{section}\\n' >> {quote_path(self._site.spec)}",
+            expected="No output.",
+        )
 
     def set_members(self, members: Mapping[str, str]) -> Iterator[OperatorStep]:
         """Yield the steps after which ``hosts`` lists exactly these members, with these addresses."""

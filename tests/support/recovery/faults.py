@@ -167,7 +167,7 @@ def majority_moved_its_data_elsewhere(model, _):
 @fault
 def data_copied_elsewhere(model, host):
     if machine := find_member(model, host):
-        machine.other_data = replace(machine.data)
+        machine.other_data = replace(machine.data, is_copy=True)
 
 
 @fault

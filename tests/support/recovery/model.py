@@ -54,6 +54,7 @@ class Data:
     is_set_aside: bool = False
     is_diverged: bool = False
     is_full: bool = False
+    is_copy: bool = False
 
     @property
     def position(self) -> tuple[int, int]:

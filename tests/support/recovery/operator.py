@@ -210,6 +210,15 @@ def _do_by_hand(model: Model, machine: Machine, description: str) -> None:
         machine.is_stalled = False
     elif description.startswith("Switch off etcd authentication"):
         model.has_authentication = False
+    elif description.startswith("Put this member's own data back"):
+        assert not model.is_running(machine), "etcd could start on a part of its files"
+        if "beneath a mount" in description:
+            require(machine.hidden_data, "it is not mounted")
+            machine.data, machine.hidden_data = machine.hidden_data, None
+        elif machine.other_data is None or machine.other_data.is_copy:
+            model.lost.add(machine.host)
+        else:
+            machine.data, machine.other_data = machine.other_data, machine.data
     elif description.startswith("Mount a new disk"):
         machine.data, machine.unmounted = None if machine.unmounted == "data" else machine.data, ""
     elif owner := re.search(r"move the data disk of this machine back to (\w+)", description):
