@@ -22,8 +22,8 @@ from bundlegen.plan.host_keys import classify_key_reuse, list_host_keys
 from bundlegen.plan.recorded_spec import list_host_differences, load_recorded_cluster
 from bundlegen.recovery.inputs.changes import compute_key_ids, list_edited_fields, plan_details, summarize_changes
 from bundlegen.recovery.inputs.site import CaState, ChangeDetails, Site, SourceText
-from bundlegen.sealing.unlock_codes import find_lost_codes
 from bundlegen.recovery.steps.spec_edits import QUOTA_SOURCE
+from bundlegen.sealing.unlock_codes import find_lost_codes
 from bundlegen.spec.load import LoadedSpec
 from bundlegen.spec.model import Cluster
 from bundlegen.status.cluster_status import find_first_expiry

@@ -83,6 +83,8 @@ def do_by_hand(site: DiagnosedSite, step: Mapping[str, Any], done: set[str]) -> 
         if owner[1] not in done:
             exchange_data(site, step["host"], owner[1])
         done.add(step["host"])
+    elif step["description"].startswith("Put this member's own data back. It is in /srv/old/member,"):
+        site.on(step["host"], f"rm -rf {MEMBER_DIR}; mv /srv/old/member {MEMBER_DIR}")
     else:
         pytest.fail(f"only a person could do this: {step}")
 

@@ -326,7 +326,7 @@ def test_rejoin_needs_a_host_that_can_start_the_new_member():
 def test_uninstall_never_starts_an_adopted_etcd_on_outdated_data():
     setup = """
     ORIGINAL_FILES[${POD_MANIFEST}]=previous.yaml JOURNALED_CHANGES=(1-adopt)
-    given require_intact_journals warn_if_quorum_will_be_lost record_data_origin
+    given require_intact_journals warn_if_quorum_will_be_lost record_data_origin require_final_turn
     spy require_safe_rollback
     prints get_cluster_id_at 4d
     """

@@ -291,7 +291,7 @@ def test_failed_rejoin_gives_up_the_new_member_only_if_it_crashes():
 def test_clients_are_sent_away_before_the_removal_if_the_others_can_commit_it_alone():
     setup = """
     given hand_over_leadership remove_origin_marker; spy end_etcd_processes remove_member; MAY_SEND_CLIENTS_AWAY=yes
-    stub find_etcd_processes 'ETCD_PIDS=(100)'
+    stub find_etcd_processes 'ETCD_PIDS=(100)'; given take_turn take_cluster_lock
     """
     table = {
         "": "end_etcd_processes remove_member yes",
@@ -304,7 +304,7 @@ def test_clients_are_sent_away_before_the_removal_if_the_others_can_commit_it_al
 
 
 def test_departure_is_journaled_so_that_a_rollback_does_not_restart_the_member():
-    setup = "given hand_over_leadership remove_origin_marker remove_member"
+    setup = "given hand_over_leadership remove_origin_marker remove_member take_turn take_cluster_lock"
     table = {"": "write_journal yes", "without write_journal": "no"}
     assert_decisions("ask leave_cluster error journal", setup, table)
 
@@ -340,7 +340,7 @@ def test_admission_is_denied_only_on_evidence():
 @pytest.mark.parametrize("step", ["join_cluster", "remove_lost_member"])
 def test_step_asks_again_whether_etcd_would_admit_the_member(step):
     setup = """
-    given can_add_member; without has_wal has_journal_entry find_member_id; CACHED_ETCD_IMAGE=etcd
+    given can_add_member take_cluster_lock; without has_wal has_journal_entry find_member_id; CACHED_ETCD_IMAGE=etcd
     stub journal_append 'show journaled; exit'; stub find_lost_member 'member_id=1'
     """
     assert_decisions(step, setup, {"given would_etcd_admit": "journaled", "without would_etcd_admit": "failed"})

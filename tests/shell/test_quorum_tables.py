@@ -177,7 +177,8 @@ def test_only_a_silent_member_is_replaced_or_moved():
         "down m2": "refused",
         "alarm 1:CORRUPT 9:CORRUPT": "ok",
         "alarm 1:CORRUPT 2:CORRUPT": "refused",
-        "alarm 0:NOSPACE": "refused",
+        "alarm 0:CORRUPT": "refused",
+        "alarm 1:CORRUPT 2:NOSPACE": "ok",
         "alarm 1:CORRUPT; without fetch_alarms": "refused",
         "alarm 1:CORRUPT; MEMBER_STATE[m2]=unhealthy": "ok",
         "alarm 1:CORRUPT; MEMBER_STATE[m2]=unhealthy; down m3": "refused",
@@ -208,9 +209,10 @@ def test_resumed_replacement_never_removes_the_new_member():
         "journal 'gone 1'; lists m1+new m2 m3": "ok",
         "journal 'gone 1'; JOURNALED_ITEMS[1]=gone": "remove_member",
         "without remove_member": "journal_append failed",
+        "without take_cluster_lock": "failed",
         "prints get_previous_peer_url https://10.0.1.1:2380": "journal_append remove_member",
     }
-    assert_decisions("remove_lost_member", REPLACING, table)
+    assert_decisions("remove_lost_member", f"{REPLACING}given take_cluster_lock release_cluster_lock", table)
 
 
 def test_member_leaves_only_in_its_turn_and_from_its_own_host():
@@ -233,7 +235,7 @@ def test_member_leaves_only_in_its_turn_and_from_its_own_host():
 
 def test_member_is_removed_from_another_host_only_while_it_is_silent():
     setup = f"{REMOVING} TASK=renew CONF[REMOVES]=m3; without is_unhealthy_due_to_alarm"
-    setup += "\nstub list_generations 'echo 1'; given is_journal_of_this_bundle"
+    setup += "\nstub list_generations 'echo 1'; given is_journal_of_this_bundle take_cluster_lock"
     hung = "prints fetch_server_certificate certificate"
     ambiguous = "lists m1 m2 m3+renamed m3+new+moved"
     alarm = "down m1 m2 m3; given is_unhealthy_due_to_alarm describe_alarms"
@@ -244,6 +246,7 @@ def test_member_is_removed_from_another_host_only_while_it_is_silent():
         "lists m1 m2 m3+unstarted": "remove_member journal_append",
         "lists m1 m2 m3+renamed": "journal_append",
         "without remove_member": "failed",
+        "without take_cluster_lock": "failed",
         # A later change may have added the member again.
         "journal out": "ok",
         "journal out; without is_journal_of_this_bundle": "remove_member journal_append",
@@ -271,8 +274,43 @@ def test_member_removes_itself_only_if_the_rest_has_a_quorum():
         "TASK=leave; without has_wal read_local_wal_identity; lists m1+moved m2 m3": "no",
         "without remove_member": "no",
         "stub hand_over_leadership 'down m2'": "no",
+        "without take_turn": "no",
+        "without take_cluster_lock": "no",
+        "without take_cluster_lock; lists m1+learner m2 m3": removed,
+        "stub take_turn 'down m2'": "no",
     }
-    assert_decisions("ask leave_cluster error", "given hand_over_leadership remove_origin_marker", table)
+    setup = "given hand_over_leadership remove_origin_marker take_turn take_cluster_lock"
+    assert_decisions("ask leave_cluster error", setup, table)
+
+
+def test_etcd_ends_without_the_lock_only_if_it_has_no_vote_or_the_run_is_exempt():
+    setup = f"{RESTARTING}; given probe_local_member; without take_cluster_lock has_diverged_data; TASK=configure"
+    table = {
+        "": "no",
+        "given take_cluster_lock": "yes",
+        "returns take_cluster_lock 2": "no",
+        "IGNORED_CHECKS=(lock)": "yes",
+        "given list_etcd_pids": "yes",
+        "without probe_local_member": "yes",
+        "returns probe_local_member 0 1": "yes",
+        "returns probe_local_member 3; returns probe_installed_member 3; given has_peer_connection": "no",
+        "members m1": "yes",
+        "lists m1+learner m2 m3": "yes",
+        "lists m2 m3": "yes",
+        "lists m1+moved m2 m3; MEMBER_STATE[m1@10.0.1.1]=healthy": "no",
+        f"PREVIOUS_MEMBERS=(m2 m3); {NO_LIST}": "no",
+        "EXCUSED_ETCD_PIDS=100": "yes",
+        "EXCUSED_ETCD_PIDS=99": "no",
+        "VERB=shutdown": "yes",
+        "given has_diverged_data": "yes",
+        "TASK=restore": "yes",
+        "TASK=restore VERB=rollback": "no",
+        "VERB=rollback JOURNALED_CHANGES=(2-restore)": "yes",
+        "VERB=uninstall JOURNALED_CHANGES=(2-restore)": "no",
+        "CONF[CA_ROUND]=now": "yes",
+        "CONF[CA_ROUND]=now VERB=stop ACTS_LOCALLY=yes": "no",
+    }
+    assert_decisions("ask take_turn", setup, table)
 
 
 def test_member_is_bootstrapped_only_if_no_peer_has_seen_it_start():
@@ -375,7 +413,7 @@ def test_rejoin_removes_its_member_only_if_the_cluster_is_unchanged_after_the_st
     setup = """
     OWN_MEMBER_ID=1
     given survey_peers hand_over_leadership remove_helper_container stop_member_processes
-    given clear_alarms_of_former_members remove_rejoin_state probe_installed_member
+    given clear_alarms_of_former_members remove_rejoin_state probe_installed_member take_cluster_lock
     spy restart_kubelet
     """
     table = {

@@ -216,13 +216,13 @@ def test_health_fails_before_a_reboot_if_etcd_would_not_find_its_data():
     losses = (
         "given describe_data_loss",
         "given find_replaced_data_file has_open_database",
-        "prints print_wal_summary true",
+        "prints print_wal_summary '2 9 9 true'",
         "without has_wal",
     )
     assert_decisions("health_data; ask has_check_problem data", setup, {"": "no"} | dict.fromkeys(losses, "yes"))
 
 
 def test_crash_from_before_the_manifest_was_withheld_does_not_count():
-    setup = "given remove_files stop_etcd; spy reset_etcd_exit_count; files manifest"
+    setup = "given take_turn remove_files stop_etcd; spy reset_etcd_exit_count; files manifest"
     table = {"POD_MANIFEST=manifest": "reset_etcd_exit_count", "": "ok"}
     assert_decisions("keep_etcd_off_data", setup, table)

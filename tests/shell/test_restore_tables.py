@@ -45,7 +45,7 @@ def test_preparation_leaves_an_existing_member_alone():
 
 def test_data_is_moved_aside_only_after_etcd_has_stopped():
     setup = """
-    files etcd.yaml state/member; given control_unit end_etcd_processes is_kubelet_active
+    files etcd.yaml state/member; given control_unit end_etcd_processes is_kubelet_active take_turn
     spy_arguments move_directory_aside
     """
     table = {
@@ -54,6 +54,7 @@ def test_data_is_moved_aside_only_after_etcd_has_stopped():
             "remove_files data/member noted wal noted back_up_files remove_member_record"
         ),
         "without end_etcd_processes": "remove_files failed",
+        "without take_turn": "failed",
     }
     assert_decisions("move_data_aside", setup, table)
 

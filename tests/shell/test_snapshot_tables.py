@@ -34,7 +34,7 @@ def test_snapshot_neither_overwrites_a_file_nor_fills_the_disk_of_etcd():
         "SCHEDULED=yes; free_kib 890*1024": "refused",
         "SCHEDULED=yes; free_kib 890*1024+1": saved,
         "SCHEDULED=yes; without is_on_etcd_file_system": saved,
-        "without write_snapshot": "unhealthy",
+        "without write_snapshot": "probe_snapshot_dir unhealthy",
     }
     assert_decisions("take_snapshot ${output}", setup, table)
 

@@ -25,6 +25,8 @@ from tests.support.shell.effect_scenarios import prepare_move
 from tests.support.shell.effect_site import Site
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT, snapshot_response
 from tests.support.shell.functions import run_with_functions
+from tests.support.shell.host_keys import with_host_keys
+from tests.support.shell.member_data import set_peer_statuses, write_member_data
 from tests.support.shell.members import LOCAL_MEMBER, kill_peers, member_list_json, read_membership_requests
 from tests.support.shell.operation_scenarios import OPERATION_SCENARIOS, member_scenario
 from tests.support.shell.payload import POD_MANIFEST, Payload
@@ -32,7 +34,7 @@ from tests.support.shell.restore import put_snapshot
 from tests.support.shell.sandbox import Sandbox
 
 HELD = "infra1 holds the cluster lock"
-SLOW = pytest.mark.long("CI has the same stop in another case of this test")
+SLOW = pytest.mark.long("CI has a restart, a removal and an uninstall, and test_gate.py has the callers of the gate")
 
 EXCEPTIONS = {
     "shutdown": "A shutdown cannot be refused.",
@@ -106,6 +108,17 @@ def prepare_restored_member(host):
     return payload
 
 
+def prepare_rejoin(host):
+    payload = prepare_member(host)
+    set_peer_statuses(host)
+    write_member_data(host)
+    return payload
+
+
+def prepare_enrollment(host):
+    return with_host_keys(prepare_member(host))
+
+
 def prepare_shutdown(host):
     payload = prepare_member(host)
     host.set_stub("system", "stopping")
@@ -124,19 +137,19 @@ ROLLBACK = "rollback --yes"
 
 CASES = {
     "task create": Case(prepare_edited_member, "--ignore edits", marks=(SLOW,)),
-    "task configure": Case(CONFIGURE, "install"),
+    "task configure": Case(CONFIGURE, "install", marks=(SLOW,)),
     "task upgrade": Case(UPGRADE, "--no-snapshot", marks=(SLOW,)),
     "task trust": Case(TRUST, READY, marks=(SLOW,)),
     "task trust_now": harmless(TRUST_NOW, "--accept-downtime", marks=(SLOW,)),
     "task join": harmless(ADD, "install", marks=(SLOW,)),
-    "task replace": Case(prepare_new_machine, "install", 13),
+    "task replace": Case(prepare_new_machine, "install", 13, marks=(SLOW,)),
     "task move": Case(prepare_moving_member, "install"),
     "task restore": harmless(prepare_restore_bundle, SNAPSHOT, 11, marks=(SLOW,)),
     "task adopt": Case(ADOPT, "install", marks=(SLOW,)),
     "task renew": harmless(RENEW, "install", marks=(SLOW,)),
     "task renew with a lost member": Case(prepare_lost_peer, "install", 13),
     "task leave": Case(LEAVE, "--no-snapshot", marks=(SLOW,)),
-    "rollback of create": Case(prepare_member, ROLLBACK),
+    "rollback of create": Case(prepare_member, ROLLBACK, marks=(SLOW,)),
     "rollback of configure": Case(CONFIGURE, ROLLBACK, installs="install", marks=(SLOW,)),
     "rollback of upgrade": Case(UPGRADE, ROLLBACK, installs="--no-snapshot", marks=(SLOW,)),
     "rollback of trust": Case(TRUST, ROLLBACK, installs=READY, marks=(SLOW,)),
@@ -156,28 +169,23 @@ CASES = {
     "snapshot": harmless(prepare_member, "snapshot", marks=(SLOW,)),
     "etcdctl": harmless(prepare_member, "etcdctl member list", marks=(SLOW,)),
     "maintain": Case(prepare_member, "maintain --wait 1", marks=(SLOW,)),
-    "shutdown": harmless(prepare_shutdown, "shutdown"),
+    "shutdown": harmless(prepare_shutdown, "shutdown", marks=(SLOW,)),
     "stop": harmless(prepare_restore_bundle, "stop", marks=(SLOW,)),
-    "stop --local": Case(prepare_member, "stop --local"),
-    "rejoin": Case(prepare_member, "rejoin"),
+    "stop --local": Case(prepare_member, "stop --local", marks=(SLOW,)),
+    "rejoin": Case(prepare_rejoin, "rejoin", marks=(SLOW,)),
     "prepare": harmless(prepare_restore_bundle, f"prepare {SNAPSHOT}", marks=(SLOW,)),
     "rollback": Case(CONFIGURE, "rollback --to create --yes", installs="install", marks=(SLOW,)),
     "uninstall": Case(prepare_member, "uninstall"),
-    "uninstall --local": Case(prepare_member, "uninstall --local"),
+    "uninstall --local": Case(prepare_member, "uninstall --local", marks=(SLOW,)),
     "uninstall --no-etcd": Case(ADOPT, "uninstall --no-etcd", installs="install", marks=(SLOW,)),
-    "enroll": harmless(prepare_member, "enroll", marks=(SLOW,)),
+    "enroll": harmless(prepare_enrollment, "enroll", marks=(SLOW,)),
     "report": harmless(prepare_member, "report", marks=(SLOW,)),
     "identify": harmless(prepare_member, "identify", marks=(SLOW,)),
     "bake": harmless(prepare_member, "bake", 11, marks=(SLOW,)),
     "hygiene": harmless(prepare_member, "hygiene", 11, marks=(SLOW,)),
-    "firstboot": harmless(prepare_member, "firstboot", marks=(SLOW,)),
+    # In a golden image, it runs the tasks above.
+    "firstboot": harmless(prepare_member, "firstboot", 2, marks=(SLOW,)),
 }
-
-
-@pytest.fixture(autouse=True)
-def use_installer_that_does_not_wait(monkeypatch):
-    script = payloads.fast_install_script().replace("\nLOCK_WAIT_SECONDS=300", "\nLOCK_WAIT_SECONDS=0")
-    monkeypatch.setattr(payloads, "fast_install_script", lambda: script)
 
 
 def hold_lock(host):
@@ -221,7 +229,7 @@ def test_run_leaves_etcd_and_the_voters_alone_while_another_host_holds_the_lock(
         assert after[2] == before[2], output
 
 
-@pytest.mark.parametrize("verb", ["uninstall", "rollback"])
+@pytest.mark.parametrize("verb", ["uninstall", pytest.param("rollback", marks=SLOW)])
 def test_run_that_skips_the_early_question_still_takes_its_turn(host, monkeypatch, verb):
     """A resumed run skips it, and a new caller could forget it."""
     script = payloads.fast_install_script().replace("\nrequire_turn() {\n", "\nrequire_turn() {\n  return 0\n")

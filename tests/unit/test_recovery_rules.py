@@ -363,7 +363,7 @@ def test_change_that_the_real_planner_refuses_is_not_printed():
 
 
 def test_restore_takes_data_outside_the_data_directory_only_if_it_goes_further():
-    recovery = break_site("member_stopped db1", "majority_moved_its_data_elsewhere").diagnose()
+    recovery = break_site("data_deleted db1", "data_moved_elsewhere db2", "data_deleted db3").diagnose()
     assert "--data-dir /mnt/old/member" in find_saving_step(recovery).command
     assert isinstance(recovery.loss, UnknownLoss)
     recovery = break_site("data_copied_elsewhere db2", "data_deleted db2", "data_deleted db3").diagnose()

@@ -31,7 +31,10 @@ def offer_own_data(runbook: Runbook) -> list[Target]:
     if not survey.has_quorum(startable):
         # Before a restore, return_misplaced_data uncovers hidden data.
         holders = [(member, copy) for member, copy in holders if copy.form is Form.OTHER_DATA]
-    if survey.site.snapshot or not survey.has_quorum([*startable, *(member for member, _ in holders)]):
+    # A copy that lacks committed entries may be a backup, so the quorum must not depend on it.
+    commit = max((copy.commit for copy in survey.list_data_dirs(startable)), default=0)
+    current = [member for member, copy in holders if copy.index >= commit]
+    if survey.site.snapshot or not survey.has_quorum([*startable, *current]):
         return []
     for member, copy in holders:
         machine, data_dir = runbook.get_member_machine(member), survey.site.cluster.etcd.data_dir

@@ -87,7 +87,7 @@ health_data() {
   elif has_diverged_data; then
     PROBLEM_CODE=diverged record_verdict data failed \
       "etcd must not start here: its data differs from that of other members" "$(print_rejoin_hint)"
-  elif has_wal && [[ -n ${replaced_file} ]]; then
+  elif has_wal && [[ ${METRIC_VALUES[data_replaced]} == 1 ]]; then
     PROBLEM_CODE=replaced-data PROBLEM_PATHS=${replaced_file} report_unusable_data_on_disk \
       "${replaced_file} was deleted or replaced while etcd is running"
   elif [[ ${NEXT_START_VERDICT} == failed ]] && has_wal && is_wal_damaged "${LOCAL_WAL_DIR}"; then

@@ -13,7 +13,7 @@ leave_cluster() {
   local error_var=$1 journal_dir=${2-} healthy_address='' member_id healthy_voters quorum problem=''
   # The voters are counted under the lock.
   if ! take_turn; then
-    problem=${STOP_ERROR}
+    problem="cannot remove ${CONF[HOST]} from the cluster: ${STOP_ERROR}"
   elif ! read_member_list_from_any healthy_address "${OTHER_MEMBERS[@]}"; then
     problem="cannot remove ${CONF[HOST]} from the cluster, because no other member is healthy"
   elif find_own_member_id member_id; then

@@ -64,7 +64,7 @@ Options for install, preflight and plan:
   --control-planes-ready  Confirm that all API servers have their new client certificate. Required
                           in the second round of a CA rotation, unless receipts showed that.
   --accept-downtime       Confirm that the cluster may be unavailable during an immediate CA
-                          rotation.
+                          rotation, or while the quota of a full database is raised.
   --no-snapshot           Skip the snapshot that some changes take first (install and maintain).
 
 Options for health:
