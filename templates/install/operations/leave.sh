@@ -194,7 +194,7 @@ find_join_journal() {
 # Globals: sets MEMBER_HAS_LEFT.
 # Returns: 1 if a rollback error has been reported.
 leave_cluster_before_rollback() {
-  local newest_journal_dir=${1-} join_journal_dir leave_error hint
+  local newest_journal_dir=${1-} join_journal_dir leave_error hint STOP_CHECK=''
   local -a journal_files=("${@/%//journal}")
   MEMBER_HAS_LEFT=no
   is_live_system || return 0

@@ -48,7 +48,10 @@ excuse_running_etcd() {
 # Takes the lock, unless this run holds it or may end the local etcd without it.
 # Globals: those of passes and assess_quorum.
 take_turn() {
-  if ! is_live_system || [[ -n ${LOCK_KEEPER_PID} || $(list_etcd_pids) == ?("${EXCUSED_ETCD_PIDS}") ]]; then
+  local pids
+  is_live_system || return 0
+  pids=$(list_etcd_pids)
+  if [[ -n ${LOCK_KEEPER_PID} || -z ${pids} || ${pids} == "${EXCUSED_ETCD_PIDS}" ]]; then
     return 0
   fi
   # The member can lose its vote during the wait, when the whole cluster is being uninstalled.
