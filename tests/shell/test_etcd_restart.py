@@ -10,7 +10,7 @@ stub find_etcd_processes 'ETCD_PIDS=(7 8) ETCD_CONTAINERS=(old/etcd new/etcd)'; 
 def test_etcd_hands_over_and_drains_before_it_is_killed():
     setup = """
     spy hand_over_leadership has_etcd_drained has_etcd_exited; spy_arguments terminate_etcd_process
-    without needs_clean_etcd_exit
+    without needs_clean_etcd_exit; given take_turn
     """
     table = {
         "pids='1 2'": "hand_over_leadership 1 2 has_etcd_drained 1 KILL 2 KILL has_etcd_exited yes",
@@ -18,6 +18,7 @@ def test_etcd_hands_over_and_drains_before_it_is_killed():
         "pids=1; without hand_over_leadership has_etcd_drained": "1 1 KILL has_etcd_exited yes",
         "pids=1; without has_etcd_exited": "hand_over_leadership 1 has_etcd_drained 1 KILL no",
         "pids=": "yes",
+        "pids=1; without take_turn": "no",
     }
     assert_decisions("ask end_etcd_processes ${pids}", setup, table)
 

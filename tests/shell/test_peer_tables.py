@@ -46,7 +46,7 @@ def test_members_are_removed_through_a_peer_that_stays():
     setup = """
     spy_arguments remove_member; given hand_over_leadership remove_origin_marker journal_append
     prints get_previous_peer_url https://10.0.0.1:2380; stub fetch_member_list '[[ $1 != 10.0.0.1 ]]'
-    stub has_no_alarm 'ALARM=; [[ $1 != 10.0.0.1 ]]'
+    stub has_no_alarm 'ALARM=; [[ $1 != 10.0.0.1 ]]'; given take_cluster_lock release_cluster_lock
     """
     table = {
         "leave_cluster error": "10.0.0.2 1",
