@@ -37,6 +37,7 @@ for size in "${@:2}"; do
   MEMBERS=()
   for ((index = 0; index < size; index++)); do
     MEMBERS+=("m${index}") MEMBER_ADDRESS[m${index}]=10.0.0.${index} MEMBER_STATE[m${index}]=silent
+    MEMBER_NAME[m${index}]=m${index}
   done
   MEMBER_STATE[m0]=${local_state} states=()
   for ((index = 1; index <= size; index++)); do
