@@ -27,6 +27,7 @@ EFFECT_GROUPS: Final[Mapping[str, str]] = {
     "pause-etcd": "suspend etcd while its database is copied",
     "new-data": "create and mark the data directory",
     "move-data": "set data aside or move it back",
+    "vote": "let a new member vote",
     "restore": "restore a snapshot",
     "unseal": "unseal a snapshot onto the local disk",
     "rejoin": "withhold the Pod manifest during a rejoin",

@@ -26,7 +26,7 @@ _RENEWAL: Final = "leftovers records journal files keys timers"
 _STOP: Final = f"""{_RENEWAL} unpack configuration profile images services runtime leadership stop-etcd pause-etcd
     snapshots"""
 _RESTART: Final = f"{_STOP} trial-pod"
-_NEW_MEMBER: Final = f"{_RESTART} new-data move-data temporary-etcd"
+_NEW_MEMBER: Final = f"{_RESTART} new-data move-data temporary-etcd vote"
 
 _SHARED_ROWS: Final[Mapping[str, EffectRow]] = {
     "start": EffectRow("Every run, before its verb", "lock leftovers records drive"),
@@ -50,6 +50,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "snapshot": EffectRow("The verb", "lock leftovers records pause-etcd snapshots etcdctl temporary-etcd"),
     "etcdctl": EffectRow("The verb, which runs any command that the operator gives it", "etcdctl"),
     "shutdown": EffectRow("The shutdown of the host", "leadership stop-etcd pause-etcd snapshots"),
+    "vote": EffectRow("The wait of a new member for its vote", "lock leftovers vote"),
     "install": EffectRow("Every install, until its task begins", "lock leftovers"),
     "resume": EffectRow(
         "Finishing an interrupted run", "leftovers records journal keys timers services leadership trial-pod"
@@ -70,7 +71,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     ),
     "create": EffectRow("Installing a new cluster, or reinstalling an uninstalled member", f"{_NEW_MEMBER} members"),
     "join": EffectRow("Adding a member", f"{_NEW_MEMBER} members"),
-    "replace": EffectRow("Replacing a lost member", f"{_STOP} new-data move-data temporary-etcd members alarms"),
+    "replace": EffectRow("Replacing a lost member", f"{_STOP} new-data move-data temporary-etcd members alarms vote"),
     "move": EffectRow("Changing a member's address", f"{_RESTART} members"),
     "restore": EffectRow("Restoring a snapshot", f"{_NEW_MEMBER} restore unseal alarms etcdctl"),
     "leave": EffectRow(
@@ -88,7 +89,7 @@ MEMBER_ROWS: Final[Mapping[str, EffectRow]] = {
     "rejoin": EffectRow(
         "The verb",
         """leftovers records journal timers profile services leadership stop-etcd pause-etcd new-data move-data rejoin
-        members alarms snapshots temporary-etcd trial-pod""",
+        members alarms snapshots temporary-etcd trial-pod vote""",
     ),
     "bake": EffectRow("The verb", "leftovers unpack journal files timers configuration golden-image"),
     "hygiene": EffectRow("The verb", ""),

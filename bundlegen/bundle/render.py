@@ -62,7 +62,8 @@ class Renderer:
         cluster, state_dir = self.cluster, layout.state_dir(self.cluster.name)
         # Drop the first line of each, which is a shellcheck directive.
         log_functions = "\n".join(
-            read_template(name).partition("\n")[2] for name in ("install/facts/wal.sh", "shared/facts/fstab.sh")
+            read_template(name).partition("\n")[2]
+            for name in ("install/facts/wal.sh", "install/facts/vote_state.sh", "shared/facts/fstab.sh")
         )
         return {
             "cluster": cluster,

@@ -52,6 +52,7 @@ OPTIONAL_COMMANDS = {
     "systemctl": r"(show|is-active|is-enabled|is-system-running|--version)\b.*|is-\$ kubelet\.service",
     "systemd-analyze": "calendar .*",
     "systemd-notify": NOTHING,
+    "systemd-run": NOTHING,
     "tar": r"(-xOi?f|-t[iv]f) -( \./.*)?",
     "stdbuf": "-oL ss -E .*",
     "ufw": "status verbose",

@@ -104,3 +104,8 @@ is_moving_in() {
 require_paths_inside_root() {
   return 0
 }
+
+# Fails, because a control plane has no peer certificate.
+is_voteless_variant() {
+  return 1
+}

@@ -174,11 +174,12 @@ list_data_filesystem_types() {
   fi
 }
 
-# Checks that the member has a WAL, for tasks that change an existing member.
+# Checks that the member has a WAL, for tasks that change an existing member. New certificates also need its vote.
 check_member_data() {
   if ! has_wal; then
     fail_check "this bundle changes an existing member, but there is no WAL in ${LOCAL_WAL_DIR}" \
       "$(print_data_loss_hint)"
   fi
+  report_unproven_vote
   pass_check_by_default member-data "found the member's WAL in ${LOCAL_WAL_DIR}"
 }

@@ -187,7 +187,8 @@ is_first_start() {
 check_newcomer() {
   local member KEY_SOURCE=bundle
   if ! is_first_start; then
-    record_not_applicable newcomer "this member is already initialized"
+    report_unproven_vote
+    has_check_problem newcomer || record_not_applicable newcomer "this member is already initialized"
     return 0
   fi
   # The peer port responds even if the cluster has no leader. The client port does not.

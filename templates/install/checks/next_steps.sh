@@ -9,7 +9,7 @@ NEXT_STEP_HINT='' # The advice that the current health report has already determ
 # Tests whether the member at the given address presents a peer certificate that has expired or is from another CA.
 has_untrusted_peer_certificate() {
   local address=$1 status=0
-  has_trusted_certificate "${address}" "${CONF[PEER_PORT]}" || status=$?
+  has_trusted_certificate "${address}" "${CONF[PEER_PORT]}" -allow_proxy_certs || status=$?
   ((status == 1))
 }
 
@@ -177,14 +177,21 @@ print_learner_hint() {
 
 # Prints the hint for a member whose data is missing.
 print_data_loss_hint() {
-  printf 'If the data disk is not mounted, mount it, and kubelet will start automatically.\n'
+  local sequel='kubelet will start automatically'
+  is_same_host_installed || sequel="run this host's first bundle again"
+  printf 'If the data disk is not mounted, mount it, and %s.\n' "${sequel}"
   print_rejoin_hint 'If the data is lost and the other members are serving'
 }
 
 # Prints the remedy for a member that cannot use its data. `rejoin` checks for itself that the others can replace it.
+# It needs the installed bundle, which a wiped host has lost.
 # Arguments: optionally, the words that start the sentence.
 print_rejoin_hint() {
   local opening=${1:-If the other members are serving}
-  printf '%s, re-create this member from them: %s\n' "${opening}" "$(print_verb_command rejoin)"
+  if is_same_host_installed; then
+    printf '%s, re-create this member from them: %s\n' "${opening}" "$(print_verb_command rejoin)"
+  else
+    printf '%s, run this on the workstation: bundlegen replace cluster.yaml %s\n' "${opening}" "${CONF[HOST]}"
+  fi
   print_diagnose_hint Otherwise
 }

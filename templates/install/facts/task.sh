@@ -99,7 +99,10 @@ is_installed_by_task() {
 # Arguments: the address.
 can_form_quorum_with() {
   local address=$1
-  if [[ ${TASK} == restore ]]; then
+  # A member that has not got its vote by then cannot reach this host.
+  if ((RETRY_ELAPSED_SECONDS >= VOTE_DELAY_SECONDS)) && is_peer_without_vote "${address}"; then
+    return 1
+  elif [[ ${TASK} == restore ]]; then
     # The local WAL belongs to the restored cluster or, after a rollback, to the old cluster.
     read_local_wal_identity && [[ $(get_cluster_id_at "${address}") == "$(printf '%x' "${WAL_CLUSTER_ID}")" ]]
   elif may_peers_have_outdated_certificates; then

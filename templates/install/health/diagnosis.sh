@@ -13,7 +13,7 @@ If that refuses, and the other members have the same problem, add --accept-downt
 Then run: ${SUDO}systemctl start kubelet"
     return 0
   fi
-  if [[ ${HEALTH_LEVEL} == @(outage|waiting) ]] && error=$(find_peer_connection_error); then
+  if [[ ${HEALTH_LEVEL} == @(outage|waiting) ]] && ! is_vote_withheld && error=$(find_peer_connection_error); then
     PROBLEM_CODE=peer-error record_verdict diagnosis warning "etcd has logged: ${error}"
   fi
   if [[ ${HEALTH_LEVEL} != down || -n ${ETCD_REPORTED_FAULT} ]] || is_stopped_for_restore; then

@@ -59,23 +59,24 @@ readonly GATE_STEPS='reload_units activate_bundlegen_units apply_profile require
 readonly RESTART_STEPS='install_pod_manifest start_kubelet restart_etcd_if_needed'
 
 # In a new or restored cluster, nothing serves yet. Whatever etcd does not need is done while kubelet starts the Pod.
-readonly FOUNDING_STEPS="reload_units apply_profile require_safe_restart ${RESTART_STEPS} activate_bundlegen_units"
+readonly FOUNDING_STEPS="reload_units apply_profile require_safe_restart ${RESTART_STEPS} activate_bundlegen_units
+  settle_vote"
 
 # The install steps of each task, in order. Each step is a function.
 declare -rA TASK_STEPS=(
-  [create]="${FILE_STEPS} create_data_dir move_data_back ${FOUNDING_STEPS}"
+  [create]="${FILE_STEPS} create_data_dir move_data_back withhold_vote ${FOUNDING_STEPS}"
   [configure]="${FILE_STEPS} create_data_dir ${GATE_STEPS} ${RESTART_STEPS}"
   [upgrade]="take_pre_change_snapshot ${FILE_STEPS} ${GATE_STEPS} record_previous_etcd_version ${RESTART_STEPS}"
   [trust]="take_pre_change_snapshot ${FILE_STEPS} ${GATE_STEPS} ${RESTART_STEPS}"
   [trust_now]="${FILE_STEPS} ${GATE_STEPS} ${RESTART_STEPS}"
   [join]="${FILE_STEPS} create_data_dir ${GATE_STEPS} join_cluster install_pod_manifest start_kubelet
     promote_to_voter"
-  [replace]="${FILE_STEPS} retire_replaced_member_data create_data_dir reload_units activate_bundlegen_units
-    apply_profile remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest start_kubelet
-    promote_to_voter"
+  [replace]="stop_member_without_vote ${FILE_STEPS} retire_replaced_member_data create_data_dir reload_units
+    activate_bundlegen_units apply_profile remove_lost_member clear_lost_member_alarms join_cluster install_pod_manifest
+    start_kubelet promote_to_voter"
   [move]="${FILE_STEPS} ${GATE_STEPS} update_member_peer_url ${RESTART_STEPS}"
-  [restore]="require_old_cluster_stopped ${FILE_STEPS} restore_data write_start_record ${FOUNDING_STEPS}
-    generate_next_keys judge_restore_test"
+  [restore]="require_old_cluster_stopped ${FILE_STEPS} withhold_vote restore_data write_start_record
+    ${FOUNDING_STEPS} generate_next_keys judge_restore_test"
   [adopt]="place_files ${GATE_STEPS} adopt_pod_manifest start_kubelet"
   [renew]='place_files reload_bundlegen_units remove_unreachable_members'
 )
@@ -137,6 +138,9 @@ wait_for_task_health() {
     if ! wait_for_etcd_health waiting; then
       warn "etcd was unavailable before this run and is still unavailable: ${HEALTH_REASON}"
     fi
+  elif is_vote_withheld; then
+    # No leader can come, however many members run.
+    wait_for_etcd_start
   else
     log_info "Waiting for etcd (at most ${SECONDS_TO_WAIT} s) ..."
     if ! wait_for_etcd_health "${minimum_level}" && ! has_failed_initial_comparison; then

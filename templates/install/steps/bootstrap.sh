@@ -63,6 +63,8 @@ create_wal() {
   # A member that joins an existing cluster must reach its peers.
   if [[ ${CONF[INITIAL_STATE]} != new ]]; then
     network=host
+    # It has a new ID, and starts as a learner.
+    grant_vote
   elif ((${#MEMBERS[@]} == 1)); then
     flags+=("${SOLE_MEMBER_FLAGS[@]}")
   fi

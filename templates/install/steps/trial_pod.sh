@@ -114,6 +114,8 @@ does_trial_etcd_answer() {
   format_http_request request 127.0.0.1 "${port}" GET /version ''
   output=$(connect_with_credentials 127.0.0.1 "${port}" "${options[@]}" -quiet <<< "${request}" 2>&1) || true
   if [[ ${output} == *'HTTP/1.'[01]' 200 '* ]]; then
+    # No peer accepts the certificate of a member without a vote.
+    is_vote_withheld && return 0
     certificate=peer.crt
     # etcd may close this connection after the handshake, because the certificate need not name the loopback address.
     output=$(connect_with_credentials 127.0.0.1 "$((port + 1))" "${options[@]}" < /dev/null 2>&1) || true

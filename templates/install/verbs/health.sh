@@ -48,6 +48,7 @@ run_health_checks() {
     NEXT_STEP_HINT=$(print_next_step "${VOTERS[@]}")
   fi
   report_member_health
+  report_vote
   report_diagnosis
   report_reachability
   # With an active alarm, etcd reports itself unhealthy but still responds to these requests.

@@ -16,6 +16,7 @@ Verbs:
   etcdctl      Run etcdctl with all remaining arguments. Also installed as bundlegen-etcdctl.
   maintain     Reclaim space in the database. Also installed as bundlegen-maintain.
   shutdown     Hand over leadership and stop etcd. Run by bundlegen-shutdown.service.
+  vote         Wait until a new member may vote. Run by bundlegen-vote.service.
   prepare      Before the downtime of a restore: run its checks, and on a new machine install
                the binaries, images and certificates. A rollback of the restore keeps them.
   stop         Stop etcd on this host, as the first step of a restore. With --local, any bundle

@@ -145,7 +145,12 @@ report_new_install() {
 
 # Prints the state of the cluster. That all members answer this host says nothing about the other direction.
 report_installed_member() {
-  if stays_unreached_by_peers; then
+  if is_vote_withheld; then
+    log_info "This member is running, and has no vote yet. $(print_awaited_vote_hint)"
+    if ((AVAILABLE_VOTER_COUNT <= ${#VOTERS[@]} / 2)); then
+      log_info "$(print_health_summary)"
+    fi
+  elif stays_unreached_by_peers; then
     warn "${UNREACHED_REASON}" "$(print_firewall_hint)"
     log_info "This member is running, but the others cannot reach it."
   else
@@ -183,7 +188,8 @@ require_healthy_installed_member() {
   print_check_problems
   ((FAILED_CHECK_COUNT == 0)) || exit "${EXIT_UNHEALTHY}"
   record_running_etcd
-  if ! wait_for_etcd_health waiting || detect_outage; then
+  EFFECT_ROW=vote settle_vote
+  if ! is_vote_withheld && { ! wait_for_etcd_health waiting || detect_outage; }; then
     die "${EXIT_UNHEALTHY}" "${message}: ${HEALTH_REASON}" \
       "${NEXT_STEP_HINT:-For details, run: ${SUDO}${CONF[HEALTH_COMMAND]}}"
   fi

@@ -3,8 +3,8 @@
 
 # verbs/requirements.sh explains the rows.
 #
-# Some verbs add a requirement themselves. `snapshot --scheduled` requires the right host, `snapshot`, `firstboot` and
-# `enroll` take the lock when they need it, and `identify` checks the host after it has printed its output.
+# Some verbs add a requirement themselves. `snapshot --scheduled` requires the right host, `snapshot`, `vote`,
+# `firstboot` and `enroll` take the lock when they need it, and `identify` checks the host after its output.
 declare -rA VERB_REQUIREMENTS=(
   [install]='   root  state-dir  host-bundle  right-host  payload  lock'
   [preflight]='                  host-bundle  right-host  payload'
@@ -14,6 +14,7 @@ declare -rA VERB_REQUIREMENTS=(
   [etcdctl]='   root  state-dir  host-bundle                             live'
   [maintain]='  root  state-dir  host-bundle  right-host           lock  live'
   [shutdown]='  root  state-dir  host-bundle                             live'
+  [vote]='      root  state-dir  host-bundle                             live'
   [stop]='      root  state-dir  host-bundle  right-host  payload  lock  live  restore'
   ['stop --local']='root  state-dir  host-bundle                   lock  live  installed'
   [rejoin]='    root  state-dir  host-bundle                       lock  live  installed'

@@ -111,10 +111,28 @@ format_http_request() {
 # Arguments: address, port, method, path, optional JSON body.
 # Outputs: the raw HTTP response.
 send_tls_request() {
-  local address=$1 port=$2 method=$3 path=$4 body=${5-} request
+  local address=$1 port=$2 method=$3 path=$4 body=${5-} request errors
+  local -a options=(-quiet -verify_return_error)
   require_read_only_request "${method}" "${path}" "${body}"
   format_http_request request "${address}" "${port}" "${method}" "${path}" "${body}"
-  connect_tls "${address}" "${port}" -quiet -verify_return_error -verify_ip "${address}" <<< "${request}" 2> /dev/null
+  if [[ ${path} != /members ]]; then
+    connect_tls "${address}" "${port}" "${options[@]}" -verify_ip "${address}" <<< "${request}" 2> /dev/null
+    return
+  fi
+  exec 9>&-
+  {
+    errors=$(connect_tls "${address}" "${port}" "${options[@]}" -verify_ip "${address}" <<< "${request}" 2>&1 >&3)
+  } 3>&1 || true
+  [[ ${errors} == *'proxy certificates not allowed'* ]] || return 0
+  # A member without a vote presents a proxy certificate, which can have its address only in the common name.
+  options+=(-allow_proxy_certs -verify_hostname "$(print_voteless_name "${address}")")
+  connect_tls "${address}" "${port}" "${options[@]}" <<< "${request}" 2> /dev/null
+}
+
+# Prints the common name in the proxy certificate of a member without a vote.
+# Arguments: the member's address.
+print_voteless_name() {
+  printf 'waiting-%s' "${1//[.:]/-}"
 }
 
 # Parses an HTTP response from standard input, with limits on the size of the headers and the body.

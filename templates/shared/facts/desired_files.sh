@@ -38,10 +38,11 @@ is_file_up_to_date() {
     return 0
   fi
   # The static Pod manifest may be installed in its variant for restarts, which manifest.record links to the original.
-  [[ ${path} == "${POD_MANIFEST}" ]] || return 1
+  [[ ${path} == "${POD_MANIFEST}" ]] || is_voteless_variant "${path}" "${expected_checksum}" || return 1
   get_file_attribute "${ROOT}${path}" sha256 installed_checksum
-  has_file_attributes "${ROOT}${path}" "${mode}" "${owner}" "${installed_checksum}" \
-    && has_manifest_record "rendered ${expected_checksum}"$'\n'"manifest ${installed_checksum}"
+  has_file_attributes "${ROOT}${path}" "${mode}" "${owner}" "${installed_checksum}" || return 1
+  [[ ${path} != "${POD_MANIFEST}" ]] \
+    || has_manifest_record "rendered ${expected_checksum}"$'\n'"manifest ${installed_checksum}"
 }
 
 # Tests whether any of the desired files is absent or differs on the host.

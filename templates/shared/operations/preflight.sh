@@ -8,8 +8,9 @@ require_ignorable_check() {
   if [[ ${VERB} == hygiene ]]; then
     prefix=hygiene
   fi
-  # These concern the gate or a reboot, and have no preflight check.
-  if [[ ${name} == lock || (${VERB} == health && ${name} == @(address|containers|files|members|units)) ]]; then
+  # These concern the gate, a new member's vote or a reboot, and have no preflight check.
+  if [[ ${name} == @(lock|silence) ]] \
+    || [[ ${VERB} == health && ${name} == @(address|containers|files|members|units) ]]; then
     return 0
   fi
   if [[ ${name} == *_* ]] || ! declare -F "${prefix}_${name//-/_}" > /dev/null; then

@@ -66,7 +66,8 @@ def fast_install_script():
 def render_guard():
     """Return bundlegen-guard for the cluster named `test`."""
     text = (REPOSITORY / "templates" / "guard.sh.j2").read_text().replace("{{ state_dir }}", CLUSTER_STATE_DIR)
-    parts = (REPOSITORY / "templates" / name for name in ("install/facts/wal.sh", "shared/facts/fstab.sh"))
+    names = ("install/facts/wal.sh", "install/facts/vote_state.sh", "shared/facts/fstab.sh")
+    parts = (REPOSITORY / "templates" / name for name in names)
     functions = "\n".join(part.read_text().partition("\n")[2] for part in parts)
     return text.replace("{{ log_functions }}", functions).encode()
 
