@@ -86,7 +86,8 @@ def test_table_of_what_runs_as_root_names_every_unit() -> None:
     units = {name for name in templates if name.endswith((".service", ".timer"))}
     started_by_timers = {name.replace(".timer", ".service") for name in units if name.endswith(".timer")}
     listed = re.findall(r"^\| `(\S+\.(?:service|timer))`", text_of(Path("docs/installer.md")), re.MULTILINE)
-    assert set(listed) == units - started_by_timers
+    transient = set(re.findall(r"_UNIT=(\S+)", text_of(Path("templates/install/facts/vote_state.sh"))))
+    assert set(listed) == (units - started_by_timers) | transient
 
 
 def test_manual_states_the_size_of_the_installer_to_the_nearest_thousand_lines() -> None:

@@ -14,6 +14,8 @@ ALLOWED_ADVICE = {
     "print_steps_to_restore_previous_version": "the cluster is healthy, and the operator asked to reverse an upgrade",
     "print_relocated_data_hint": "the cluster is healthy, and only the operator knows which data is wanted",
     "print_silent_member_hint": "the others have a quorum, and the advice is only for a machine that is lost",
+    "print_rejoin_hint": "this host has no member, and the advice is only for others that serve",
+    "print_forbidden_vote_hint": "this host has no data, and the advice is only for others that serve",
     "report_other_etcd": "it explains which bundles can switch an API server",
 }
 

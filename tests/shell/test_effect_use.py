@@ -28,6 +28,8 @@ UNUSED_ENTRIES = {
     ("control-plane", "start"): {"drive"},
     # A restore calls the gate, but all members stop together, so it takes no lock and hands nothing over.
     ("member", "restore"): {"leadership"},
+    # Only a member that joins gets its vote when its WAL is created, and such a member is never revived without one.
+    ("member", "revive"): {"vote"},
 }
 """The groups that no scenario uses, by row. The test also fails if one of them is used or leaves its row."""
 

@@ -32,9 +32,7 @@ def test_every_order_of_visits_and_reboots_can_end_with_all_members_serving(inst
         cluster
         for cluster in states.keys() - finishing
         for result in states[cluster] & finishing
-        if all(
-            old.vote == "uninstalled" or new.vote != "uninstalled" for old, new in zip(cluster, result, strict=True)
-        )
+        if all(old.vote == "uninstalled" or new.vote != "uninstalled" for old, new in zip(cluster, result, strict=True))
     }:
         finishing |= earlier
     assert finishing == states.keys()
@@ -50,7 +48,7 @@ def test_a_majority_without_data_can_still_lose_writes(installer):
     [
         pytest.param("withhold_vote", "write_files", ":", id="the vote comes with the install, as in 0.12"),
         pytest.param("ask_members_about_vote", "new_count=1", "new_count=2", id="silence counts as new"),
-        pytest.param("confirm_peer_report", "is_current=no", "is_current=yes", id="a lagging member is a witness"),
+        pytest.param("can_read_through_quorum", "return 1", "return 0", id="a lagging member is a witness"),
     ],
 )
 def test_search_finds_the_loss_if_a_rule_is_missing(function, old, new):
@@ -81,7 +79,7 @@ def test_vote_of_one_of_five_members():
             overruled: "allowed",
             overruled + answers(4, *EVERYONE): served,
             # The member was still replaying its WAL when it first answered.
-            f"{answers(2)}{answers(4)}sleep() {{ {answers(4, *EVERYONE)} }}": served,
+            f"{answers(4)}sleep() {{ {answers(4, *EVERYONE)} }}": served,
             f"grep() {{ true; }}; {answers(4, *EVERYONE)}": "allowed",
         },
     )

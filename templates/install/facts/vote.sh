@@ -5,7 +5,10 @@
 # acknowledged writes. The member therefore starts without a vote (see scratch/vote.sh), and silence changes nothing.
 
 readonly FORBIDDEN_VOTE_MARKER=bundlegen-must-not-vote # This file in the member's data has the reason.
-readonly VOTE_DELAY_SECONDS=30 # How long an install waits for another member to get its vote.
+readonly VOTE_DELAY_SECONDS=30                         # How long an install waits for another member's vote.
+
+# This line ends the blocks that VOTELESS_HEADER begins.
+readonly VOTELESS_FOOTER='# The certificate of the member follows.'
 
 # Tests whether the data in the data directory has seen a leader, after which members publish their client URLs. The
 # free pages of a restored database have the URLs of the previous cluster, so only this member's entry in it counts.
@@ -31,28 +34,22 @@ judge_vote() {
 
 # Works like judge_vote, from the reports of the other members alone.
 ask_members_about_vote() {
-  # A host that is off delays every round by this much.
-  local REQUEST_TIMEOUT_SECONDS=1.5 member report new_count=1
-  local -A reports=()
+  local member report new_count=1 has_witness=no
   read_local_wal_identity || true
-  etcd_request_all "${CONF[PEER_PORT]}" GET /members '' "${OTHER_MEMBERS[@]}"
-  for member in "${OTHER_MEMBERS[@]}"; do
-    reports[${member}]=$(classify_peer_report "${CLUSTER_ID_BY_MEMBER[${member}]}" "${HTTP_BODY_BY_MEMBER[${member}]}")
-  done
-  for member in "${OTHER_MEMBERS[@]}"; do
-    report=${reports[${member}]}
-    if [[ ${report} == @(new|unaware) ]]; then
-      report=$(confirm_peer_report "${MEMBER_ADDRESS[${member}]}" "${report}")
-    fi
-    reports[${member}]=${report}
+  while read -r member report; do
     case ${report} in
       new) new_count=$((new_count + 1)) ;;
+      witness) has_witness=yes ;;
       served) printf '%s reports that %s has served before' "${member}" "${CONF[HOST]}" && return 0 ;;
       removed) printf '%s reports that %s has been removed' "${member}" "${CONF[HOST]}" && return 0 ;;
       *) ;;
     esac
-  done
-  if ((new_count > ${#MEMBERS[@]} / 2)) || [[ " ${reports[*]} " == *' never-started '* ]] \
+  done < <(
+    for member in "${OTHER_MEMBERS[@]}"; do
+      printf '%s %s\n' "${member}" "$(ask_member_about_vote "${MEMBER_ADDRESS[${member}]}")" &
+    done
+  )
+  if ((new_count > ${#MEMBERS[@]} / 2)) || [[ ${has_witness} == yes ]] \
     || [[ " ${IGNORED_CHECKS[*]-} " == *' silence '* ]]; then
     printf allowed
   else
@@ -60,18 +57,46 @@ ask_members_about_vote() {
   fi
 }
 
-# Classifies the response of another member's peer port. Call read_local_wal_identity first.
-# Arguments: the cluster ID in the response; its member list.
+# Asks one other member. A report counts in favor of the vote only if a second request confirms it.
+# Arguments: the member's address.
+# Outputs: as for classify_peer, or `witness` if it is unaware of this member after a read through a quorum.
+ask_member_about_vote() {
+  local address=$1 report=silent
+  # A host that is off delays every round, so only one that accepts the connection gets more than a second.
+  if (try_connection "${address}" "${CONF[PEER_PORT]}" 1) > /dev/null; then
+    report=$(classify_peer "${address}")
+  fi
+  if [[ ${report} == new ]]; then
+    # An etcd that replays its WAL looks new for a moment.
+    sleep 0.2
+    report=$(classify_peer "${address}")
+  elif [[ ${report} == unaware ]] && can_read_through_quorum "${address}"; then
+    report=$(classify_peer "${address}")
+    report=${report/unaware/witness}
+  fi
+  printf '%s' "${report}"
+}
+
+# Tests whether the member at an address completes a linearizable read, after which it has every committed entry.
+can_read_through_quorum() {
+  local address=$1
+  etcd_request "${address}" GET /health || return 1
+  # An alarm fails the first request, and etcd authentication the second.
+  is_healthy_reply "${HTTP_STATUS}" "${HTTP_BODY}" || fetch_member_list "${address}"
+}
+
+# Classifies another member by the member list on its peer port. Call read_local_wal_identity first.
+# Arguments: the member's address.
 # Outputs:
-#   silent   It is no member list of this cluster.
-#   new      That member has never seen a leader.
+#   silent   It returns no member list of this cluster.
+#   new      It has never seen a leader.
 #   unaware  It has, and does not know that this member has started. It may merely lag behind.
 #   served   It knows that this member has seen a leader.
 #   removed  It has seen a leader, and no longer lists this member.
-classify_peer_report() {
-  local cluster_id=$1 member_list=$2
-  if [[ -z ${WAL_CLUSTER_ID} || ${cluster_id} != "$(printf '%x' "${WAL_CLUSTER_ID}")" ]] \
-    || ! parse_member_list "${member_list}"; then
+classify_peer() {
+  local address=$1
+  if [[ -z ${WAL_CLUSTER_ID} ]] || ! fetch_member_list "${address}" peers \
+    || [[ ${HTTP_CLUSTER_ID} != "$(printf '%x' "${WAL_CLUSTER_ID}")" ]]; then
     printf silent
   elif [[ ${PUBLISHED_MEMBER_IDS} == ' ' ]]; then
     printf new
@@ -82,27 +107,6 @@ classify_peer_report() {
   else
     printf unaware
   fi
-}
-
-# Asks a member again before its report counts in favor of the vote. An etcd that replays its WAL looks new for a
-# moment, and one that is unaware of this member is a witness only after a read through a quorum.
-# Arguments: the member's address; its first report, `new` or `unaware`.
-# Outputs: as for classify_peer_report, or `never-started` if a serving quorum is unaware of this member.
-confirm_peer_report() {
-  local address=$1 first_report=$2 is_current=no report
-  if [[ ${first_report} == new ]]; then
-    sleep 0.2
-  # An alarm fails the first request, and etcd authentication the second.
-  elif { etcd_request "${address}" GET /health && is_healthy_reply "${HTTP_STATUS}" "${HTTP_BODY}"; } \
-    || fetch_member_list "${address}"; then
-    is_current=yes
-  fi
-  fetch_peer_member_list "${address}" || true
-  report=$(classify_peer_report "${HTTP_CLUSTER_ID}" "${HTTP_BODY}")
-  if [[ ${report} == unaware && ${is_current} == yes ]]; then
-    report=never-started
-  fi
-  printf '%s' "${report}"
 }
 
 # Tests whether the member at an address runs without a vote.

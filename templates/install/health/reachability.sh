@@ -20,12 +20,13 @@ describe_observed_cause() {
   fi
 }
 
-# Connects to the peer ports of the other members in parallel, and prints one result per line.
+# Connects to the peer ports of the other members in parallel, and prints one result per line. A member without a
+# vote is left out, because its certificate is meant to be rejected.
 describe_peer_handshakes() {
   local member REQUEST_TIMEOUT_SECONDS=2
   for member in "${OTHER_MEMBERS[@]}"; do
     printf '%s\n' "$(describe_connection_failure "${MEMBER_ADDRESS[${member}]}" "${CONF[PEER_PORT]}")" &
-  done
+  done | grep -v 'proxy certificates not allowed' || true
 }
 
 # Verdict "network": Reports how each unhealthy member reacts to connections from this host. It fails if no other member

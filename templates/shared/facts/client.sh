@@ -117,7 +117,7 @@ send_tls_request() {
   format_http_request request "${address}" "${port}" "${method}" "${path}" "${body}"
   if [[ ${path} != /members ]]; then
     connect_tls "${address}" "${port}" "${options[@]}" -verify_ip "${address}" <<< "${request}" 2> /dev/null
-    return
+    return "$?"
   fi
   exec 9>&-
   {

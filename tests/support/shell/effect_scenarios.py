@@ -275,6 +275,19 @@ def restore(site):
 
 
 @scenario(member="restore")
+def restore_on_a_new_machine(site):
+    site.use()
+    site.run(site.build(restore_payload(VALID_SNAPSHOT)), "--snapshot", put_snapshot(site.host))
+
+
+@scenario(member="vote")
+def wait_for_the_vote(site):
+    site.host.set_stub("etcd-mode", "waiting")
+    site.run(Payload(members=THREE_MEMBERS))
+    site.run(Payload(members=THREE_MEMBERS), "vote", "--ignore", "silence")
+
+
+@scenario(member="restore")
 def restore_test(site):
     site.use()
     payload = restore_payload(

@@ -22,6 +22,7 @@ declare -A RESPONSES=()
 CONF+=([OPERATION]=create [INITIAL_STATE]=new) STARTING_DATA=new TASK=create
 ENTRY_INDEX[${PEER_CERTIFICATE}]=0 ENTRY_MODE=(0644) ENTRY_OWNER=(root:root)
 stub send_tls_request 'printf %s "${RESPONSES["$1 $2 $4"]-}"'
+stub try_connection '[[ -n ${RESPONSES["$1 $2 /members"]-} ]]'
 given is_first_start create_private_dir write_private_file
 without is_peer_port_open print_database_value
 grep() { false; }
