@@ -145,6 +145,8 @@ def _judge_data(
         )
     if not report.etcd.has_leader and (mismatch := _describe_wrong_member_id(evidence, name, entry, report, data)):
         return Condition.FOREIGN_DATA, mismatch
+    if _cannot_get_vote(evidence, report):
+        return Condition.BAD_DATA, "was installed without its data, and has no vote"
     if report.was_stopped_as_diverged:
         return Condition.BAD_DATA, "was stopped by its bundle, because its data differs from another member's"
     if report.etcd.is_data_damaged:
@@ -168,6 +170,15 @@ def _judge_data(
     if entry is not None and entry.is_learner:
         return Condition.BAD_DATA, "is only a learner"
     return None
+
+
+def _cannot_get_vote(evidence: Evidence, report: Report) -> bool:
+    """Return whether a member waits for a vote that was forbidden, or that only a lost quorum could allow."""
+    check = report.find_problem("vote")
+    if check is None:
+        return False
+    has_served = any(entry.has_started for other in evidence.reports for entry in other.etcd.members)
+    return check.code == "must-not-vote" or (has_served and bool(evidence.lost) and not evidence.serving_reports)
 
 
 def _describe_wrong_member_id(

@@ -8,7 +8,8 @@ report_vote() {
   is_vote_withheld || return 0
   verdict=$(judge_vote)
   if [[ ${verdict} != @(allowed|undecided) ]]; then
-    record_verdict vote failed "${verdict}, so it must not vote without its data" "$(print_forbidden_vote_hint)"
+    PROBLEM_CODE=must-not-vote record_verdict vote failed "${verdict}, so it must not vote without its data" \
+      "$(print_forbidden_vote_hint)"
   elif ! is_vote_service_running; then
     record_verdict vote failed "this member has no vote yet, and ${VOTE_UNIT} is not running" \
       "To start it, run: ${SUDO}systemctl restart kubelet"
