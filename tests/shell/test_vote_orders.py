@@ -83,3 +83,22 @@ def test_vote_of_one_of_five_members():
             f"grep() {{ true; }}; {answers(4, *EVERYONE)}": "allowed",
         },
     )
+
+
+def test_vote_is_withheld_unless_the_host_knows_its_past():
+    has_served = "grep() { true; }; "
+    assert_decisions(
+        "withhold_vote",
+        SETUP,
+        {
+            ":": "write_files",
+            "STARTING_DATA=keep": "write_files",
+            f"{has_served}STARTING_DATA=keep": "ok",
+            "STARTING_DATA=move-back": "ok",
+            "CONF[INITIAL_STATE]=existing": "ok",
+            "members m1": "ok",
+            "STARTING_DATA=restore": "write_files",
+            f"{has_served}STARTING_DATA=restore": "write_files",
+            f"{has_served}STARTING_DATA=restore HOST_STATE_DIR=kept; files kept/member": "ok",
+        },
+    )

@@ -1,12 +1,16 @@
 # shellcheck shell=bash
 # The steps that start a member of a new or restored cluster without a vote, and that give it one (see facts/vote.sh).
 
-# Keeps the member from voting, unless its data has seen a leader. Before a restore, that is the data of the previous
-# cluster: a host that still has it was not reinstalled, and would have a record of an earlier start.
+# Keeps the member from voting, unless this host knows its past.
 withhold_vote() {
   local index=${ENTRY_INDEX[${PEER_CERTIFICATE}]}
   if [[ ${CONF[INITIAL_STATE]} != new || ${STARTING_DATA} == move-back ]] || ((${#MEMBERS[@]} == 1)) \
-    || is_vote_withheld || has_seen_leader; then
+    || is_vote_withheld; then
+    return 0
+  fi
+  # Before a restore, the data is that of the previous cluster. With it and the member record, the host was not
+  # reinstalled, so it would have a record of an earlier start in the restored cluster.
+  if has_seen_leader && [[ ${STARTING_DATA} != restore || -e ${HOST_STATE_DIR}/member ]]; then
     return 0
   fi
   create_private_dir
