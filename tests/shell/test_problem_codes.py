@@ -58,6 +58,7 @@ CAUSES = {
     "data data": "deny describe_data_loss has_wal; check data",
     "data-error data": "report_crash 'walpb: crc mismatch'",
     "data-mount data": "pass has_check_problem find_relocated_data_dir print_relocated_data_hint; check data-mount",
+    "must-not-vote data": "pass is_vote_withheld print_forbidden_vote_hint; say judge_vote served; report_vote",
     "diverged data": "pass fetch_local_status read_member_record; MEMBER_RECORD[REVISION]=9 STATUS_REVISION=1\n"
     "report_revision_regression",
     "replaced-data data": "deny describe_data_loss; pass has_wal has_open_database find_replaced_data_file; check data",

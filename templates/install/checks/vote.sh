@@ -18,13 +18,13 @@ report_vote() {
   fi
 }
 
-# Fails the current check if this run would replace the certificate that keeps the member from voting.
+# Fails the current check if this run would replace the certificate that keeps the member from voting, too early.
 # Globals: overwrites DESIRED_FILES and MISSING_FILES.
 report_unproven_vote() {
   is_vote_withheld || return 0
   DESIRED_FILES=()
   add_desired_file "${PEER_CERTIFICATE}"
-  if has_missing_files; then
+  if has_missing_files && [[ $(judge_vote) != allowed ]]; then
     fail_check "this member has no vote yet, and this bundle's certificate would give it one" \
       "$(print_awaited_vote_hint) Then run this bundle again."$'\n'"$(print_diagnose_hint 'If it keeps waiting')"
   fi

@@ -36,6 +36,7 @@ declare -rA PROBLEM_KINDS=(
   ['data-error']=data
   ['data-mount']=data
   ['diverged']=data
+  ['must-not-vote']=data
   ['replaced-data']=data
 
   ['alarms']=symptom
