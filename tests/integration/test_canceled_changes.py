@@ -39,9 +39,10 @@ def build_and_roll_back(directory, operation):
 def test_next_change_builds_on_the_one_before_after_the_last_steps_of_the_rollback_plan(tmp_path, operation):
     record = (build_and_roll_back(tmp_path, operation) / "CHANGE.md").read_text()
     plan = record.partition("\n## Rollback plan\n")[2].partition("\n## ")[0]
-    reconcile, withdraw = re.findall(r"On the workstation, run: `bundlegen ([^`]*)`", plan)
+    reconcile, withdraw, backup = re.findall(r"On the workstation, run: `bundlegen ([^`]*)`", plan)
     type_bundlegen(tmp_path, re.sub(r"/mnt/usb/\S+", "drive", reconcile), 6)
     type_bundlegen(tmp_path, withdraw)
+    assert backup.startswith("backup ")
     assert ("revert any edits" in plan) == bool(CHANGES[operation][1])
     write_spec(tmp_path, SPEC)
     assert "rolled back" not in type_bundlegen(tmp_path, "renew cluster.yaml") + type_bundlegen(tmp_path, "status")

@@ -8,6 +8,7 @@ import pytest
 import yaml
 
 from tests.support.builds import make_environment, run_cli_in_process
+from tests.support.company_pki import write_private_file
 from tests.support.enrolled_cluster import EnrolledCluster
 from tests.support.terminal import answer_prompts
 
@@ -50,8 +51,14 @@ def test_every_command_signs_with_the_key_and_suggests_no_option(site):
     site.run("verify", "out/prod/2-renew", "--allowed-signers", "allowed_signers", "--signer", "etcd-operators")
 
 
-def test_git_and_the_printed_backup_leave_the_key_out(site):
-    assert "bundlegen-signing" not in next(line for line in site.run("build").stdout.splitlines() if "tar -" in line)
+def test_git_and_the_backup_leave_the_key_out(site, tmp_path):
+    site.run("build")
+    write_private_file(tmp_path / "passphrase", b"correct horse battery staple\n")
+    options = ("--passphrase-file", str(tmp_path / "passphrase"))
+    site.run("backup", str(tmp_path / "saved"), *options)
+    (tmp_path / "new").mkdir()
+    assert run_cli_in_process(tmp_path / "new", "backup", "--restore", "../saved", *options).returncode == 0
+    assert [(tmp_path / "new" / name).exists() for name in ("allowed_signers", KEY)] == [True, False]
     script = "git init -q && git add -A && git ls-files"
     result = subprocess.run(["sh", "-ec", script], cwd=site.directory, capture_output=True, text=True, check=True)
     assert ("allowed_signers" in result.stdout, "bundlegen-signing" in result.stdout) == (True, False)

@@ -170,6 +170,7 @@ CASES = {
     "etcdctl": harmless(prepare_member, "etcdctl member list", marks=(SLOW,)),
     "maintain": Case(prepare_member, "maintain --wait 1", marks=(SLOW,)),
     "shutdown": harmless(prepare_shutdown, "shutdown", marks=(SLOW,)),
+    "vote": harmless(prepare_member, "vote", marks=(SLOW,)),
     "stop": harmless(prepare_restore_bundle, "stop", marks=(SLOW,)),
     "stop --local": Case(prepare_member, "stop --local", marks=(SLOW,)),
     "rejoin": Case(prepare_rejoin, "rejoin", marks=(SLOW,)),
