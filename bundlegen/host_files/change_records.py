@@ -8,13 +8,15 @@ from hashlib import sha256
 from pathlib import Path
 
 from bundlegen import layout
-from bundlegen.errors import UsageError, VerificationError
+from bundlegen.errors import StoreError, VerificationError
+from bundlegen.output.directory import list_changes_since
 from bundlegen.reader.attachments import open_attachments
 from bundlegen.reader.change_files import load_change_files
 from bundlegen.record.files import load_change_record
 from bundlegen.record.schema import ChangeRecord
-from bundlegen.store.entries import EarlierBuild, HistoryEntry
+from bundlegen.store.entries import FIRST_CHANGE_NUMBER
 from bundlegen.store.history import History
+from bundlegen.store.history_file import load_history
 
 
 def load_stored_records(cluster_output: Path, history: History) -> list[ChangeRecord]:
@@ -22,20 +24,8 @@ def load_stored_records(cluster_output: Path, history: History) -> list[ChangeRe
 
     The others are not needed, because the store knows the changes too.
     """
-    records = []
-    for change in history.changes:
-        with suppress(UsageError, VerificationError):
-            files = load_change_files(cluster_output / change.name)
-            # The earliest releases did not record the checksum of SHA256SUMS.
-            builds: list[HistoryEntry | EarlierBuild] = [
-                *history.builds_by_number[change.number],
-                *change.earlier_builds,
-            ]
-            known = {build.checksums_digest for build in builds}
-            is_known = "" in known or sha256(files.content).hexdigest() in known
-            if is_known and files.has_valid_checksum(layout.RECORD_JSON):
-                records.append(load_change_record(files.directory))
-    return records
+    directories = (cluster_output / change.name for change in history.changes)
+    return [load_change_record(directory) for directory in directories if _has_known_record(directory, history)]
 
 
 def load_named_records(path: Path, pki: Path, *, uses_store: bool) -> list[ChangeRecord]:
@@ -43,7 +33,7 @@ def load_named_records(path: Path, pki: Path, *, uses_store: bool) -> list[Chang
 
     Args:
         path: A change directory, its ZIP file, its change.json, or a directory of changes.
-        pki: The directory of the stores, which spare the check of a change that they have built.
+        pki: The directory of the stores, which spare the full check of a change that they have built.
         uses_store: Whether the receipts go into the store, which then judges where the change is from.
 
     Raises:
@@ -51,23 +41,36 @@ def load_named_records(path: Path, pki: Path, *, uses_store: bool) -> list[Chang
         VerificationError: A change was altered, or the changes are not of one cluster.
     """
     with open_attachments(path) as attachments:
-        paths = [attachments.path]
-        if not os.path.lexists(attachments.path / layout.RECORD_JSON):
-            directories = (file.parent for file in attachments.path.glob(f"*/{layout.RECORD_JSON}"))
-            paths = (
-                sorted(directory for directory in directories if layout.parse_change_number(directory.name)) or paths
+        root = attachments.path
+        names = [] if os.path.lexists(root / layout.RECORD_JSON) else list_changes_since(root, FIRST_CHANGE_NUMBER)
+        directories = [root / name for name in names if os.path.lexists(root / name / layout.RECORD_JSON)]
+        records = [*map(load_change_record, directories or [root])]
+        if len(clusters := sorted({record.cluster for record in records})) > 1:
+            raise VerificationError(
+                f"{path} contains changes of several clusters: {', '.join(clusters)}",
+                hint="specify one change directory",
             )
-        records = [load_change_record(item) for item in paths]
-        # A directory of changes may have copies under other names.
-        changes = [pair for pair in zip(paths, records, strict=True) if pair[0].name == pair[1].change]
-        for item, _ in changes or zip(paths, records, strict=True):
-            _require_intact_change(item if item.is_dir() else item.parent, pki, uses_store=uses_store)
-    records = sorted([record for _, record in changes] or records, key=lambda record: record.number)
-    if len(clusters := sorted({record.cluster for record in records})) > 1:
-        raise VerificationError(
-            f"{path} contains changes of several clusters: {', '.join(clusters)}", hint="specify one change directory"
-        )
+        history = History()
+        if directories and layout.is_safe_path(clusters[0]):
+            with suppress(StoreError):
+                history = load_history(pki / clusters[0])
+        for directory in directories or [root if root.is_dir() else root.parent]:
+            if not _has_known_record(directory, history):
+                _require_intact_change(directory, pki, uses_store=uses_store)
     return records
+
+
+def _has_known_record(directory: Path, history: History) -> bool:
+    """Return whether a directory has the record of a build of the change that it is named after."""
+    builds = history.builds_by_number.get(layout.parse_change_number(directory.name) or 0, ())
+    known = {build.checksums_digest for build in builds}
+    known |= {earlier.checksums_digest for build in builds for earlier in build.earlier_builds}
+    with suppress(VerificationError, OSError):
+        files = load_change_files(directory)
+        # The earliest releases did not record the checksum of SHA256SUMS.
+        is_known = "" in known or sha256(files.content).hexdigest() in known
+        return is_known and files.has_valid_checksum(layout.RECORD_JSON)
+    return False
 
 
 def _require_intact_change(directory: Path, pki: Path, *, uses_store: bool) -> None:

@@ -48,7 +48,7 @@ def follow_rollback_plan(change: BuiltCluster, hosts: Mapping[str, Host]) -> Non
         # The installer's copy is only the alternative to a lost bundle.
         if command.host in hosts and "/bundle/install.sh rollback" not in command.line:
             _run_on(hosts[command.host], adapt_host_block(command.line, USB_DIR))
-    reconcile, withdraw = re.findall(r"On the workstation, run: `bundlegen ([^`]*)`", plan)
+    reconcile, withdraw, _backup = re.findall(r"On the workstation, run: `bundlegen ([^`]*)`", plan)
     if drive := collect_receipts(change, hosts):
         run_bundlegen(change.directory, *shlex.split(re.sub(r"/mnt/usb/\S+", drive, reconcile)), expect=INCOMPLETE)
     run_bundlegen(change.directory, *shlex.split(withdraw))
