@@ -29,7 +29,7 @@ from bundlegen.store.entries import FIRST_CHANGE_NUMBER, ReceiptEntry
 from bundlegen.system.console import Console
 from bundlegen.system.invocation import SPEC, Command
 from bundlegen.system.prose import Remark
-from bundlegen.system.text import format_size, format_table
+from bundlegen.system.text import format_size, format_table, pluralize, truncate_list
 
 
 def print_warnings(result: BuildResult, warnings: Sequence[str], console: Console) -> None:
@@ -65,6 +65,7 @@ def _print_change(result: BuildResult, arguments: Arguments, console: Console) -
         console.info(f"{result.directory} is up to date; nothing was written")
     lines = [
         *_describe_change(result),
+        *_announce_first_bundles(result),
         *_list_bundles(result.record, result.directory),
         *([] if _is_first_build(result) else [f"Outcome: {result.plan.outcome}"]),
         f"The change is in {result.directory}{os.sep}",
@@ -179,6 +180,25 @@ def _describe_change(result: BuildResult) -> list[str]:
         reason = "not part of this operation" if plan.operation.is_explicit else "nothing changes there"
         lines.append(Remark(f"  no bundle for {', '.join(skipped)}: {reason}"))
     return lines
+
+
+def _announce_first_bundles(result: BuildResult) -> Iterator[str]:
+    """Yield the bundles of a first change, and whether they bring kubelet, which is final once a host has run one."""
+    record = result.record
+    if record.after:
+        return
+    bundles = ", ".join(truncate_list([host.bundle for host in record.hosts]))
+    verb = "Built" if result.written else "There are" if len(record.hosts) > 1 else "There is"
+    yield f"{verb} {pluralize(len(record.hosts), 'bundle')} for {record.cluster}: {bundles}"
+    if record.binaries:
+        yield "The bundles install kubelet and containerd, so the hosts need no packages for them."
+    elif _is_first_build(result) and not result.plan.operation.adopts_cluster:
+        yield (
+            "The bundles expect kubelet and a container runtime from the hosts' packages. They can bring both instead, "
+            "with the images, but only if you decide that before a host runs one. For that, run the script that "
+            f"{Command('downloads', SPEC)} prints, add its output to the specification, and run: "
+            f"{Command('build', SPEC, '--amend', record.change)}"
+        )
 
 
 def _list_bundles(record: ChangeRecord, directory: Path) -> list[str]:
