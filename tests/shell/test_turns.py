@@ -254,3 +254,13 @@ def test_last_member_of_a_cluster_is_uninstalled_whatever_claim_the_others_have_
     host.set_stub("etcd-mode", "waiting")
     host.expect_exit(0, payload, "uninstall")
     assert describe_member(host)[:2] == ("", "")
+
+
+def test_way_back_from_a_lost_quorum_needs_no_command_that_the_uninstall_deletes():
+    body = """
+    would_end_quorum() { :; }; has_apply_command() { :; }; prefers_apply_command() { :; }; warn() { echo "$2"; }
+    CONF[HOST]=infra0 HINTED_BUNDLE_DIR=/mnt/usb/prod-create RUN=${APPLY_COMMAND_PATH}
+    warn_if_quorum_will_be_lost
+    """
+    [hint] = run_with_functions(build_install_script(), body)
+    assert hint.endswith(" sh /mnt/usb/prod-create/infra0.run")

@@ -33,6 +33,12 @@ def test_quota_is_raised_with_accepted_downtime_before_a_lost_member_is_replaced
     ]
 
 
+def test_alarm_is_cleared_after_the_last_member_has_caught_up():
+    """The missed change may be the one that raises the quota, without which the alarm returns at once."""
+    commands = list_remedies(break_site("change_ran_on_some_hosts db2", "database_full"), **FULL_OF_KEYS)
+    assert (commands[-2].startswith("sh db"), commands[-1].endswith("alarm disarm")) == (True, True)
+
+
 @pytest.mark.parametrize(
     ("usage", "is_reclaimed"),
     [

@@ -121,6 +121,7 @@ def _repair_with_quorum(
         running = [*map(runbook.get_member_machine, [*startable, *fragile])]
         # A fragile member would lose its data in a restart.
         larger_quota = quota.choose_larger_quota(runbook, running) if survey.is_database_full and not fragile else None
+        is_behind = survey.is_database_full and any(map(runbook.list_missed_changes, running))
         if larger_quota:
             quota.raise_quota(runbook, running, larger_quota)
         elif survey.is_database_full:
@@ -142,8 +143,8 @@ def _repair_with_quorum(
         _rejoin_in_turn(runbook, fragile)
         for member in survey.members:
             _catch_up(runbook, member)
-        if larger_quota and broken and not newcomers:
-            # They have rejoined with the previous quota, which raises the alarm again.
+        if is_behind or (larger_quota and broken and not newcomers):
+            # A member that has run or rejoined with a previous, smaller quota has raised the alarm again.
             quota.clear_alarm(runbook, first)
     return follower
 

@@ -101,8 +101,9 @@ would_end_quorum() {
 # Arguments: the directories of the journals to roll back, newest first.
 warn_if_quorum_will_be_lost() {
   if would_end_quorum "$@"; then
+    # This run deletes the apply command.
     warn "without this member, the cluster has no quorum and cannot accept writes" \
-      "To bring this member back, run its bundle again: $(print_bundle_command)"
+      "To bring this member back, run its bundle again: $(RUN='sh' print_bundle_command_of "${CONF[HOST]}")"
   fi
 }
 
