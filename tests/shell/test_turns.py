@@ -21,6 +21,7 @@ from tests.support.shell.change_payloads import (
     rotate_ca_payload,
     upgrade_payload,
 )
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.effect_scenarios import prepare_move
 from tests.support.shell.effect_site import Site
 from tests.support.shell.etcd_responses import VALID_SNAPSHOT, snapshot_response
@@ -264,3 +265,13 @@ def test_way_back_from_a_lost_quorum_needs_no_command_that_the_uninstall_deletes
     """
     [hint] = run_with_functions(build_install_script(), body)
     assert hint.endswith(" sh /mnt/usb/prod-create/infra0.run")
+
+
+def test_uninstall_refuses_if_the_quorum_has_come_to_need_the_member_during_the_wait():
+    setup = "isolate require_final_turn; given require_turn; spy excuse_running_etcd; LOCK_KEEPER_PID=1"
+    table = {
+        "without would_end_quorum": "ok",
+        "given would_end_quorum": "refused",
+        "given would_end_quorum; QUORUM_STATE=lost": "excuse_running_etcd",
+    }
+    assert_decisions("require_final_turn", setup, table)

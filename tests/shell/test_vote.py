@@ -5,6 +5,7 @@ import json
 import pytest
 
 from tests.support.shell.change_payloads import THREE_MEMBERS, renew_payload
+from tests.support.shell.decision_tables import assert_decisions
 from tests.support.shell.members import CLUSTER_ID, LOCAL_MEMBER, member_list_json
 from tests.support.shell.payload import CLUSTER_STATE_DIR, GUARD, HEALTH, Payload
 
@@ -51,6 +52,25 @@ def test_first_host_waits_through_a_boot_and_votes_once_another_is_new(waiting):
     start_peer_with_list(waiting, member_list_json(LOCAL_MEMBER).replace(', "clientURLs":["x"]', ""))
     assert waiting.execute(*SERVICE_COMMAND).returncode == 0
     assert has_vote(waiting)
+
+
+def test_health_fails_while_a_cluster_that_has_served_lacks_the_quorum_to_admit_the_member():
+    setup = """
+    isolate report_vote has_cluster_served; given is_vote_withheld is_vote_service_running; prints judge_vote undecided
+    OTHER_MEMBERS=(infra1); MEMBER_ADDRESS[infra1]=10.0.0.7; record_verdict() { show "$2"; }
+    """
+    table = {"prints ask_member_about_vote silent": "warning", "prints ask_member_about_vote unaware": "failed"}
+    assert_decisions("report_vote", setup, table)
+
+
+def test_install_names_the_member_that_has_not_got_its_vote():
+    setup = """
+    isolate report_installed_member warn_about_peers_without_vote; without is_vote_withheld stays_unreached_by_peers
+    OTHER_MEMBERS=(infra1); MEMBER_ADDRESS[infra1]=10.0.0.7; warn() { show "${1%% *}"; }
+    HEALTH_LEVEL=waiting RETRY_ELAPSED_SECONDS=${VOTE_DELAY_SECONDS}
+    """
+    table = {"given is_peer_without_vote": "infra1", "without is_peer_without_vote": "ok"}
+    assert_decisions("report_installed_member", setup, table)
 
 
 def test_only_the_named_option_overrules_silence(waiting):

@@ -77,6 +77,18 @@ ask_member_about_vote() {
   printf '%s' "${report}"
 }
 
+# Tests whether another member has seen a leader, but has no quorum with which it could vouch for this one.
+has_cluster_served() {
+  local member
+  read_local_wal_identity || return 1
+  for member in "${OTHER_MEMBERS[@]}"; do
+    if [[ $(ask_member_about_vote "${MEMBER_ADDRESS[${member}]}") == unaware ]]; then
+      return 0
+    fi
+  done
+  return 1
+}
+
 # Tests whether the member at an address completes a linearizable read, after which it has every committed entry.
 can_read_through_quorum() {
   local address=$1

@@ -114,7 +114,8 @@ require_final_turn() {
   require_turn
   if [[ -n ${LOCK_KEEPER_PID} ]] && would_end_quorum "$@"; then
     if [[ ${earlier_state} == kept ]]; then
-      warn_if_quorum_will_be_lost "$@"
+      refuse "another member has stopped during this run, so the quorum now needs this one" \
+        "Wait until that member is back. To end the whole cluster instead, run the same command again."
     fi
     # The claim could not be deleted afterward, and the gate lets no other member stop while the quorum needs them all.
     release_cluster_lock

@@ -148,7 +148,9 @@ report_new_install() {
 
 # Prints the state of the cluster. That all members answer this host says nothing about the other direction.
 report_installed_member() {
-  if is_vote_withheld; then
+  if is_vote_withheld && has_cluster_served; then
+    warn "${NO_WITNESS_PROBLEM}" "$(print_no_witness_hint)"
+  elif is_vote_withheld; then
     log_info "This member is running, and has no vote yet. $(print_awaited_vote_hint)"
     if ((AVAILABLE_VOTER_COUNT <= ${#VOTERS[@]} / 2)); then
       log_info "$(print_health_summary)"
@@ -158,6 +160,7 @@ report_installed_member() {
     log_info "This member is running, but the others cannot reach it."
   else
     log_info "$(print_health_summary)"
+    warn_about_peers_without_vote
   fi
 }
 
