@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import datetime
 from functools import cache
 from pathlib import Path
@@ -11,6 +12,7 @@ from typing import Literal
 from typing_extensions import TypedDict
 
 from bundlegen.host_files.closing_page import count_hosts, format_verdict
+from bundlegen.host_files.receipt_import import make_receipt_entry
 from bundlegen.host_files.reconciliation import Reconciliation
 from bundlegen.record import metrics
 from bundlegen.record.receipts import HostOutcome, ReceiptFile, RejectedReceipt, classify_run
@@ -76,7 +78,7 @@ class Report:
         self._files = {file.receipt.receipt_digest: file for file in provided}
         # The store keeps no refusals, because they have changed nothing.
         self._refusals = {
-            (file.receipt.change, file.receipt.host): file.receipt
+            (file.receipt.change, file.receipt.host): file
             for file in state.receipts.accepted
             if (file.receipt.verb, file.receipt.outcome) == ("install", "refused")
         }
@@ -161,7 +163,10 @@ class Report:
 
     def _list_outcomes(self, result: ChangeResult) -> Iterator[HostOutcome]:
         expiries = self._load_expiries(result.change.number)
-        for name, host in result.hosts.items():
+        for name in result.hosts:
+            host = result.hosts[name]
+            if host.state == "missing" and (refusal := self._refusals.get((result.change.name, name))):
+                host = replace(host, state="failed", run=make_receipt_entry(refusal))
             file = self._files.get(host.run.receipt_digest) if host.run else None
             step = self._advisor.find_next_step(result, name)
             yield HostOutcome(
@@ -169,17 +174,15 @@ class Report:
                 state=host.state,
                 receipt=file.name if file else None,
                 ended_at=host.run.ended_at if host.run else None,
-                words=self._describe_host(result, host, file),
+                words=self._describe_host(host, file),
                 payload_digest=host.run.payload_digest if host.run else None,
                 days_to_first_expiry=(expiries[name] - self._now).days,
                 superseded_by=host.superseded_by or None,
                 next_step=remove_marks(str(step)) if step else None,
             )
 
-    def _describe_host(self, result: ChangeResult, host: HostResult, file: ReceiptFile | None) -> str:
+    def _describe_host(self, host: HostResult, file: ReceiptFile | None) -> str:
         """Return the words for a host's result, with the details that only the provided receipts have."""
-        if host.state == "missing" and (refusal := self._refusals.get((result.change.name, host.host))):
-            return f"refused the bundle: {refusal.error}"
         if host.run is None or host.superseded_by:
             return host.words
         words = self._describe_failure(host.run) if host.state == "failed" else host.words

@@ -220,7 +220,7 @@ def test_drive_with_changes_and_repeated_receipts_shows_whether_the_change_is_co
     early = dict.fromkeys(("startedAt", "endedAt"), "2001-01-01T00:00:00Z")
     host.write_receipt(mine.read_record("2-renew"), outcome="refused", exitCode=11, error="wrong clock", **early)
     host.copy_receipts(drive / "2-renew")
-    assert re.search(r"refused .*wrong clock.*NOT complete", mine.run(f"reconcile {drive}", 6), re.DOTALL)
+    assert re.search(r"failed .*wrong clock.*NOT complete", mine.run(f"reconcile {drive}", 6), re.DOTALL)
     host.install(mine.output / "2-renew")
     host.copy_receipts(drive / "2-renew")
     # The last directory has only the earlier receipt, but the store remembers the other.

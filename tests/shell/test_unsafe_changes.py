@@ -70,7 +70,7 @@ QUICK_CASES = [
     (prepare_add, {"members": member_list_json(LOCAL_MEMBER)}, "joining"),
     (prepare_add, {"members": "{}"}, "joining"),
     (prepare_add, {"infra1/alarm": "404"}, "joining"),
-    (prepare_add, {"infra1/mode": "alarm"}, "joining"),
+    (prepare_add, {"alarms": "1 CORRUPT\n"}, "joining"),
     (LEAVE, {"infra1/mode": "silent"}, "leaving"),
     (LEAVE_SECOND, {}, "leaving"),
     (member_scenario(remove_payload, removes="infra0", token="token-2", ca="two"), {}, "leaving"),

@@ -3,7 +3,7 @@
 
 # Keeps the member from voting, unless this host knows its past.
 withhold_vote() {
-  local index=${ENTRY_INDEX[${PEER_CERTIFICATE}]}
+  local index
   if [[ ${CONF[INITIAL_STATE]} != new || ${STARTING_DATA} == move-back ]] || ((${#MEMBERS[@]} == 1)) \
     || is_vote_withheld; then
     return 0
@@ -18,6 +18,7 @@ withhold_vote() {
     fail "openssl cannot issue the certificate with which this member waits for the others" \
       "Check that ${PEER_CERTIFICATE} and its key are intact, and that this command works: openssl ca -help"
   fi
+  index=${ENTRY_INDEX[${PEER_CERTIFICATE}]}
   write_files "${PEER_CERTIFICATE}" "${ENTRY_MODE[index]}" "${ENTRY_OWNER[index]}" "${PRIVATE_TMP_DIR}/voteless.crt"
 }
 
