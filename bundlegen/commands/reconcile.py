@@ -186,7 +186,13 @@ def _update_closing_pages(
         if path != file.path:
             console.warn(f"kept {file.path}, which was edited or is from an earlier release, but is out of date")
         if not arguments.json:
-            console.info(f"attach {path} to the ticket {change.request.ticket.id}")
+            ticket = change.request.ticket.id
+            is_closed = result.is_complete and not contradiction
+            console.info(
+                f"attach {path} to the ticket {ticket}"
+                if is_closed
+                else f"{path} shows why the ticket {ticket} is open"
+            )
         yield change.number, path
 
 

@@ -92,7 +92,7 @@ class Report:
         shown = [
             result
             for result in state.results.changes.values()
-            if result.change.number in state.highlighted or result in self._open
+            if result in self._open or (result.is_complete and result.change.number in state.highlighted)
         ]
         shown.sort(key=lambda result: not state.is_confirmed(result))
         for index, result in enumerate(shown):

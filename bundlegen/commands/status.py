@@ -236,6 +236,7 @@ def _recommend_actions(cluster: ClusterStatus, now: datetime, until: datetime) -
 
     if cluster.backup_reminder:
         yield cluster.backup_reminder
+    yield from cluster.open_tickets
     yield from cluster.unmet_preconditions
     pending_hosts = [host for host in cluster.hosts if host.has_pending_renewal(until)]
     due_hosts = [host.host for host in cluster.hosts if host.first_expiry <= until and host not in pending_hosts]

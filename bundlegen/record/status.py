@@ -62,6 +62,7 @@ class ClusterStatus(NamedTuple):
             all were withdrawn or the first build was interrupted.
         validity: The validity period of newly issued certificates.
         open_steps: The steps after the bundles that no receipt confirms.
+        open_tickets: A sentence for each ticket of an earlier change that some host has yet to complete.
         unmet_preconditions: What the receipts show to be lacking for a change that is built, each with its remedy.
         missing_files: The files that the history needs and the store lacks, relative to the store.
         restore_proof: The most recent restore test that has passed, if any.
@@ -85,6 +86,7 @@ class ClusterStatus(NamedTuple):
     contradiction: str = ""
     warnings: tuple[str, ...] = ()
     open_steps: OpenSteps = OpenSteps()
+    open_tickets: tuple[str, ...] = ()
     unmet_preconditions: tuple[str, ...] = ()
     missing_files: tuple[str, ...] = ()
     restore_proof: RestoreProof | None = None

@@ -28,6 +28,7 @@ from bundlegen.spec.model import AnyHostSpec, Cluster
 from bundlegen.status.missing_files import MissingFiles, find_missing_files, list_plain_key_warnings
 from bundlegen.status.next_steps import find_open_cluster_steps
 from bundlegen.status.preconditions import list_unmet_preconditions
+from bundlegen.status.results import ClusterResults, judge_history
 from bundlegen.status.unsafe_installer import list_unsafe_installer_warnings
 from bundlegen.store import authorities, generated_ca, history_file, key_pairs, ledger, store_json
 from bundlegen.store.discovery import has_enrollments, is_store
@@ -41,6 +42,7 @@ from bundlegen.store.store_json import StoreInfo
 from bundlegen.system import clock
 from bundlegen.system.console import UrgentWarning
 from bundlegen.system.invocation import DEFAULT_OUTPUT, DEFAULT_PKI
+from bundlegen.system.text import truncate_list
 
 ANY_FIRST_COMMAND: Final = "any"
 """The first command of a store that does not show whether its cluster is new or is being moved in."""
@@ -115,6 +117,7 @@ def _summarize_history(store: Path, name: str, info: StoreInfo, history: History
             first_command = withdrawn.request.operation or "build"
         hosts = tuple(_read_ledger_statuses(store))
         return ClusterStatus(name, ca_expiry=ca_expiry, hosts=hosts, first_change_command=first_command)
+    results = judge_history(history)
     return ClusterStatus(
         name=name,
         latest_change=latest.name,
@@ -125,8 +128,18 @@ def _summarize_history(store: Path, name: str, info: StoreInfo, history: History
         ca_expiry=ca_expiry,
         hosts=tuple(load_host_statuses(store, info, history, latest)),
         validity=parse_recorded_spec(latest).pki.certificate_validity_period,
-        open_steps=find_open_cluster_steps(name, history),
+        open_steps=find_open_cluster_steps(name, history, results),
+        open_tickets=tuple(_describe_open_tickets(history, results)),
     )
+
+
+def _describe_open_tickets(history: History, results: ClusterResults) -> Iterator[str]:
+    """Yield the changes with a ticket that a later one has overtaken, unless the site imports no receipts."""
+    for change in history.changes[:-1] if history.has_receipts else ():
+        hosts = [host.host for host in results.changes[change.number].hosts.values() if not host.is_done]
+        if hosts and change.request.ticket.id:
+            names = ", ".join(truncate_list(hosts))
+            yield f"change {change.name} of the ticket {change.request.ticket.id} is open on {names}"
 
 
 def load_host_statuses(store: Path, info: StoreInfo, history: History, latest: HistoryEntry) -> Iterator[HostStatus]:

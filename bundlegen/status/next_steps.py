@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from bundlegen import layout
 from bundlegen.record.open_steps import OpenSteps
 from bundlegen.status.outlines import ChangeOutline
-from bundlegen.status.results import ChangeResult, ClusterResults, judge_history
+from bundlegen.status.results import ChangeResult, ClusterResults
 from bundlegen.steps import OperatorStep
 from bundlegen.store.history import History
 from bundlegen.system.invocation import SPEC, Command
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class NextStep(NamedTuple):
-    """What to do about a host. ``command`` is the line to type on it, or empty if it cannot run this bundle now."""
+    """What to do about a host. ``command`` is the line to type on it, if there is one that it accepts now."""
 
     sentence: str
     command: str = ""
@@ -53,8 +53,8 @@ class Advisor:
         change, host_result = result.change, result.hosts[host]
         if host_result.is_done or change.is_withdrawn:
             return None
-        if obstacle := next(self._list_obstacles(result, host), ""):
-            return NextStep(obstacle)
+        if obstacle := next(self._list_obstacles(result, host), None):
+            return obstacle
         command = self._find_install_command(change, host)
         if not command:
             return NextStep(f"Follow the steps in the {layout.RECORD_MARKDOWN} of {change.name}.")
@@ -65,23 +65,25 @@ class Advisor:
         """Return the open steps of a change, each with a command only if its host can run that now."""
         return OpenSteps(*(tuple(self._update_command(result, step) for step in steps) for steps in result.open_steps))
 
-    def _list_obstacles(self, result: ChangeResult, host: str) -> Iterator[str]:
+    def _list_obstacles(self, result: ChangeResult, host: str) -> Iterator[NextStep]:
         """Yield the reasons why a host cannot run its bundle now, each with what to do instead."""
         change, run = result.change, result.hosts[host].run
+        diagnose = Command("diagnose", SPEC)
         if successor := self._find_pending_successor(change, host):
-            yield f"{successor.name} takes the place of this change on {host}, once it is complete."
+            yield NextStep(f"{successor.name} takes the place of this change on {host}, once it is complete.")
         newest = self._results.newest_runs.get(host)
         if newest and newest.number > change.number:
-            yield self._describe_newer_change(change, host, newest.number)
+            yield self._advise_on_newer_change(change, host, newest.number)
         if run and run.outcome == "installed" and run.exit_code != 0:
             # Another run of the same bundle would leave no receipt.
-            yield f"Run {Command('diagnose', SPEC)}, and then renew the host: {Command('renew', SPEC, host)}"
+            yield NextStep(f"Run {diagnose}, and then renew the host: {Command('renew', SPEC, host)}")
         if change.sets_up(host):
             return
         if earlier := self._find_missing_predecessor(change, host, newest.number if newest else 0):
-            yield f"Complete {earlier.name} first, or import its receipts."
+            place = "every host" if earlier.has_two_cas and change.operation == "rotate-ca" else host
+            yield NextStep(f"First complete {earlier.name} on {place}, and import the receipt.")
         if host in self._results.absent_hosts:
-            yield f"{host} is not installed any more. To bring it back, run: {Command('diagnose', SPEC)}"
+            yield NextStep(f"{host} is not installed any more. To bring it back, run: {diagnose}")
 
     def _find_pending_successor(self, change: ChangeOutline, host: str) -> ChangeOutline | None:
         """Return a later change that is to re-create or remove the host, whose machine may therefore be lost."""
@@ -93,22 +95,29 @@ class Advisor:
                 return None if host in later.digests and _is_required(change, host) else later
         return None
 
-    def _describe_newer_change(self, change: ChangeOutline, host: str, number: int) -> str:
+    def _advise_on_newer_change(self, change: ChangeOutline, host: str, number: int) -> NextStep:
         """Return how to close a change on a host that has a newer one, and therefore refuses its bundle."""
         if number not in self._results.changes:
             command = Command("reconcile", SPEC, "RECEIPTS")
-            return f"{host} has run a later change. To find out whether that includes this one, run: {command}"
+            return NextStep(
+                f"{host} has run a later change. To find out whether that includes this one, run: {command}"
+            )
         newer = self._results.changes[number].change
         if not self._is_done(newer, host):
-            return f"{host} has begun {newer.name}, so complete that first."
+            return NextStep(f"{host} has begun {newer.name}, so complete that first.")
         if host == change.remover:
-            return (
-                f"{host} was replaced before the removal. To build another, run: {Command('build', SPEC, '--by', host)}"
-            )
-        return (
+            command = Command("build", SPEC, "--by", host)
+            return NextStep(f"{host} was replaced before the removal. To build another, run: {command}")
+        sentence = (
             f"{host} has run {newer.name} without these settings, and refuses this older bundle. The next change of "
             "etcd's settings or version includes them."
         )
+        rollback = self._format_verb(number, host, "rollback") if newer.operation == "renew" else None
+        if rollback is None:
+            return NextStep(sentence)
+        # The host refuses to return to certificates that have expired.
+        remedy = "Or, unless its previous certificates have expired, roll back the renewal, and reconcile again:"
+        return NextStep(f"{sentence} {remedy}", rollback)
 
     def _find_missing_predecessor(self, change: ChangeOutline, host: str, installed: int) -> ChangeOutline | None:
         """Return the earlier change without which the host refuses ``change``, given the number of the one it has."""
@@ -158,23 +167,26 @@ class Advisor:
             return replace(step, command=None)
         if newest.number == result.change.number:
             return step
-        entry = self._history.find_by_number(newest.number) if self._history else None
-        if entry is None or host not in entry.hosts:
-            return replace(step, command=None)
-        from bundlegen.record.visit import format_change_visit  # status usually needs no record.
-
         stored = next(item for item in result.change.steps if item.command == step.command and item.where == host)
         arguments = f"{stored.verb} --upgrade" if stored.outcome == "upgraded" else stored.verb
-        return replace(step, command=format_change_visit(self._cluster, entry, host, arguments))
+        return replace(step, command=self._format_verb(newest.number, host, arguments))
+
+    def _format_verb(self, number: int, host: str, arguments: str) -> str | None:
+        """Return the line that runs a verb from a change that a host has, or None if the store is not at hand."""
+        from bundlegen.record.visit import format_change_visit  # status usually needs no record.
+
+        entry = self._history.find_by_number(number) if self._history else None
+        if entry is None or host not in entry.hosts or host in self._results.absent_hosts:
+            return None
+        return format_change_visit(self._cluster, entry, host, arguments)
 
 
-def find_open_cluster_steps(cluster: str, history: History) -> OpenSteps:
+def find_open_cluster_steps(cluster: str, history: History, results: ClusterResults) -> OpenSteps:
     """Return what remains to be done after the bundles that are known to have run.
 
     A step that leaves a receipt stays open across later changes that do not repeat it. The others are named only for
     the latest change, once every host has run it.
     """
-    results = judge_history(history)
     advisor, active = Advisor(cluster, results, history, {}), results.active
     missing: dict[tuple[str, str | None], OperatorStep] = {}
     for result in active:

@@ -1,6 +1,7 @@
 """Tickets that wait while other changes are built and run, and the files of their closing pages."""
 
 import json
+import re
 import shutil
 from hashlib import sha256
 from unittest import mock
@@ -53,7 +54,9 @@ def test_renewal_is_open_until_its_hosts_have_run_it_or_were_replaced(site):
     assert "prod-2-renew/infra2.run" not in output
 
     site.receive("3-replace", "infra2", "replacement")
-    assert "also open, but not among these receipts: 2-renew" in site.run("reconcile cluster.yaml replacement")
+    output = site.run("reconcile cluster.yaml replacement")
+    assert ("also open, but not among these receipts: 2-renew" in output, "NOT" in output) == (True, False)
+    assert "change 2-renew of the ticket CHG2 is open on infra0, infra1" in site.run("status")
     site.receive("2-renew", "infra0", "renewal/receipts")
     lines = site.run("reconcile cluster.yaml renewal", 6).splitlines()
     assert lines.index("The change 3-replace is complete.") < lines.index("The change 2-renew is NOT complete.")
@@ -79,7 +82,7 @@ def test_renewal_supersedes_new_settings_only_if_its_receipt_shows_them(site, ve
     site.receive("3-renew", HOSTS, checks=[{"name": "configuration", "verdict": verdict}] if verdict else [])
     site.receive("2-configure", "infra0 infra1", startedAt="2001-01-01T00:00:00Z", endedAt="2001-01-01T00:00:00Z")
     output = site.run("reconcile cluster.yaml usb", 0 if state == "superseded" else 6)
-    assert "sudo" not in output
+    assert re.findall("/mnt/usb/.*", output) == ([] if state == "superseded" else ["/mnt/usb/prod-3-renew rollback"])
     assert site.list_states("2-configure") == ["installed", "installed", state]
 
 
@@ -115,11 +118,11 @@ def test_edited_page_is_kept_and_gets_a_successor_only_when_it_is_out_of_date(si
     page, successor = site.find_page("2-renew"), site.find_page("2-renew.2")
     edited = f"Seen by the approver.\n{page.read_text()}".replace("\n", "\r\n").encode(encoding)
     page.write_bytes(edited)
-    assert f"attach out/{page.name}" in site.run("reconcile cluster.yaml usb", 6)
+    assert f"out/{page.name} " in site.run("reconcile cluster.yaml usb", 6)
     assert not successor.exists()
     for host, status in (("infra1", 6), ("infra2", 0)):
         site.receive("2-renew", host)
-        assert f"attach out/{successor.name}" in site.run("reconcile cluster.yaml usb", status)
+        assert f"out/{successor.name} " in site.run("reconcile cluster.yaml usb", status)
     assert "3 of 3" in successor.read_text()
     assert (page.read_bytes(), len(list(site.path.glob("out/*2-renew*.txt")))) == (edited, 2)
 

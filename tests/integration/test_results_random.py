@@ -11,7 +11,7 @@ from tests.support.host_model import Change, World
 from tests.support.parametrization import LONG
 
 DONE = ("installed", "superseded")
-HOST_COMMAND = re.compile(r"^(?:\* | *)(infra\d+): .*sudo .*/mnt/usb/prod-([\w-]+)", re.MULTILINE)
+HOST_COMMAND = re.compile(r"^(?:\* | *)(infra\d+): .*sudo .*/mnt/usb/prod-([\w-]+)(.*)", re.MULTILINE)
 
 
 class Site:
@@ -118,10 +118,13 @@ class Site:
                 assert dict(listed) == {
                     key: state for key, state in states[change.name].items() if state != "installed"
                 }
-        for name, change_name in HOST_COMMAND.findall("\n".join(texts)):
+        for name, change_name, arguments in HOST_COMMAND.findall("\n".join(texts)):
             self.seen.add("command")
             change = next(change for change in changes if change.name == change_name)
-            assert hosts[name].accepts(change, changes), f"{name} would refuse {change_name}"
+            if "rollback" in arguments:
+                assert (hosts[name].installed[-1], hosts[name].is_gone) == (change, False)
+            else:
+                assert hosts[name].accepts(change, changes), f"{name} would refuse {change_name}"
 
 
 def list_states(hosts):
