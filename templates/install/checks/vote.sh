@@ -56,7 +56,7 @@ warn_about_peers_without_vote() {
   for member in "${OTHER_MEMBERS[@]}"; do
     if is_peer_without_vote "${MEMBER_ADDRESS[${member}]}"; then
       warn "${member} is still waiting for its vote, possibly because it cannot reach this host" \
-        "$(print_firewall_hint)" "If the ports are open, check the health of ${member}."
+        "$(print_firewall_hint)"$'\n'"If the ports are open, check the health of ${member}."
     fi
   done
 }
