@@ -189,10 +189,9 @@ def _announce_first_bundles(result: BuildResult) -> Iterator[str]:
         return
     bundles = ", ".join(truncate_list([host.bundle for host in record.hosts]))
     verb = "Built" if result.written else "There are" if len(record.hosts) > 1 else "There is"
-    yield f"{verb} {pluralize(len(record.hosts), 'bundle')} for {record.cluster}: {bundles}"
-    if record.binaries:
-        yield "The bundles install kubelet and containerd, so the hosts need no packages for them."
-    elif _is_first_build(result) and not result.plan.operation.adopts_cluster:
+    contents = " with kubelet and containerd" if record.binaries else ""
+    yield f"{verb} {pluralize(len(record.hosts), 'bundle')}{contents}: {bundles}"
+    if _is_first_build(result) and not (record.binaries or result.plan.operation.adopts_cluster or result.rejection):
         yield (
             "The bundles expect kubelet and a container runtime from the hosts' packages. They can bring both instead, "
             "with the images, but only if you decide that before a host runs one. For that, run the script that "

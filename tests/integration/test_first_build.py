@@ -13,4 +13,4 @@ def test_first_build_lists_its_bundles_and_its_way_to_binaries_works(tmp_path):
 
     write_spec(tmp_path, make_spec_data(binaries=write_release_files(tmp_path, "v1.31.4")))
     output = run_bundlegen(tmp_path, *second.rpartition("run: bundlegen ")[2].split()).stdout
-    assert ("install kubelet and containerd" in output, "bundlegen downloads" in output) == (True, False)
+    assert ("with kubelet and containerd" in output, "bundlegen downloads" in output) == (True, False)

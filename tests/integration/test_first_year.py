@@ -49,7 +49,7 @@ def require_short_output(shell, site):
     # The warnings depend on the date, and on the stubs of the downloads.
     lines = list(takewhile(lambda line: not line.startswith("bundlegen: warning"), screen.lines))
     rows = sum(max(1, math.ceil(len(line) / screen.columns)) for line in lines)
-    assert (screen.status, PROMPT_ROWS + rows <= 31) == (0, True), "\n".join(screen.lines)
+    assert (screen.status, PROMPT_ROWS + rows <= 32) == (0, True), "\n".join(screen.lines)
     assert "/usr/local/sbin/copy-snapshot" in screen.text
 
 

@@ -180,6 +180,13 @@ def test_no_timeout_uses_the_wall_clock(rendered: dict[str, str]) -> None:
 
 
 @pytest.mark.parametrize("name", JOINED)
+def test_no_function_is_defined_twice(rendered: dict[str, str], name: str) -> None:
+    """Bash would silently use the later definition for the callers of both."""
+    functions = re.findall(r"^(\w+)\(\) [{(]$", rendered[name], re.MULTILINE)
+    assert len(functions) == len(set(functions)) > 0
+
+
+@pytest.mark.parametrize("name", JOINED)
 def test_no_warning_has_a_second_hint(rendered: dict[str, str], name: str) -> None:
     """Unlike the functions that print errors, these would drop it."""
     warnings = [call for call in parse_calls(rendered[name]) if call.words[0] in {"warn", "warn_unconfirmed"}]

@@ -16,7 +16,7 @@ report_vote() {
   elif ! is_vote_service_running; then
     record_verdict vote failed "this member has no vote yet, and ${VOTE_UNIT} is not running" \
       "To start it, run: ${SUDO}systemctl restart kubelet"
-  elif [[ ${verdict} == undecided ]] && has_cluster_served; then
+  elif [[ ${verdict} == undecided ]] && has_peer_lost_quorum; then
     record_verdict vote failed "${NO_WITNESS_PROBLEM}" "$(print_no_witness_hint)"
   else
     record_verdict vote warning "this member has no vote yet" "$(print_awaited_vote_hint)"

@@ -78,7 +78,7 @@ ask_member_about_vote() {
 }
 
 # Tests whether another member has seen a leader, but has no quorum with which it could vouch for this one.
-has_cluster_served() {
+has_peer_lost_quorum() {
   local member
   read_local_wal_identity || return 1
   for member in "${OTHER_MEMBERS[@]}"; do

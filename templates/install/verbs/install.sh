@@ -148,7 +148,7 @@ report_new_install() {
 
 # Prints the state of the cluster. That all members answer this host says nothing about the other direction.
 report_installed_member() {
-  if is_vote_withheld && has_cluster_served; then
+  if is_vote_withheld && has_peer_lost_quorum; then
     warn "${NO_WITNESS_PROBLEM}" "$(print_no_witness_hint)"
   elif is_vote_withheld; then
     log_info "This member is running, and has no vote yet. $(print_awaited_vote_hint)"
