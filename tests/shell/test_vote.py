@@ -56,7 +56,8 @@ def test_first_host_waits_through_a_boot_and_votes_once_another_is_new(waiting):
 
 def test_health_fails_while_a_cluster_that_has_served_lacks_the_quorum_to_admit_the_member():
     setup = """
-    isolate report_vote has_peer_lost_quorum; given is_vote_withheld is_vote_service_running; prints judge_vote undecided
+    isolate report_vote has_peer_lost_quorum; given is_vote_withheld is_vote_service_running
+    prints judge_vote undecided
     OTHER_MEMBERS=(infra1); MEMBER_ADDRESS[infra1]=10.0.0.7; record_verdict() { show "$2"; }
     """
     table = {"prints ask_member_about_vote silent": "warning", "prints ask_member_about_vote unaware": "failed"}
